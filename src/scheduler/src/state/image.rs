@@ -36,7 +36,7 @@ use crate::state::collections::entries;
 use crate::state::flows::TimedResults;
 use crate::state::flows::amended_times::AmendedTimes;
 use crate::state::flows::joins::Join;
-use crate::state::incidents::{Correction, Incidents, Jump, JumpStart, SetBack};
+use crate::state::incidents::{Correction, Incidents, LeftDate};
 use crate::state::level::Level;
 use crate::state::past_times::{self, PastTimes};
 use crate::state::security::Security;
@@ -139,8 +139,7 @@ struct Level12Fields {
     results: Vec<(JobName, TimedResults)>,
     past_times: Vec<(JobName, past_times::Record)>,
     cleared: Vec<(JobName, (LogIndex, Wall))>,
-    set_backs: Vec<Arc<SetBack>>,
-    jump_start: Option<Arc<JumpStart>>,
+    dates: Vec<Arc<LeftDate>>,
     corrections: Vec<Correction>,
 }
 
@@ -151,8 +150,7 @@ impl Level12Fields {
             && self.results.is_empty()
             && self.past_times.is_empty()
             && self.cleared.is_empty()
-            && self.set_backs.is_empty()
-            && self.jump_start.is_none()
+            && self.dates.is_empty()
             && self.corrections.is_empty()
     }
 }
@@ -208,9 +206,8 @@ impl Image {
                 results: entries(flows.results()),
                 past_times: entries(&state.incidents.past_times.0),
                 cleared: entries(&state.incidents.cleared.0),
-                set_backs: state.incidents.set_backs.clone(),
+                dates: state.incidents.dates.clone(),
                 corrections: state.incidents.corrections.clone(),
-                jump_start: state.incidents.jump.as_ref().and_then(|it| it.start.clone()),
             },
         }
     }
@@ -231,14 +228,12 @@ impl Image {
             results,
             past_times,
             cleared,
-            set_backs,
-            jump_start,
+            dates,
             corrections,
         } = self.level_12;
         let past_times = PastTimes(past_times.into());
-        let mut incidents = Incidents { past_times, set_backs, corrections, ..self.incidents };
+        let mut incidents = Incidents { past_times, dates, corrections, ..self.incidents };
         incidents.cleared = ClearedHistories(cleared.into());
-        incidents.jump = incidents.jump.map(|jump| Jump { start: jump_start, ..jump });
         let mut state = State {
             applied: self.applied,
             last_stamp: self.last_stamp,

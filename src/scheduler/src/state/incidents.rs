@@ -1,6 +1,6 @@
 //! What the cluster remembers of its bad days: [`Incidents`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +23,8 @@ pub(crate) const MAY_HAVE_RUN: &str = "it may have run: the cluster has continue
 /// A clock that jumps by more than this may show a wrong date.
 pub(crate) const JUMP_MIN: Duration = Duration::from_secs(86_400);
 
-/// The most corrections of a wrong date, and the most jumps in a row, that are remembered.
-const CORRECTIONS_MAX: usize = 16;
+/// The most corrections of a wrong date, and the most dates in a row, that are remembered.
+pub(super) const DATES_MAX: usize = 16;
 
 /// See the [module](self). All of it is empty below level 11.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -52,10 +52,9 @@ pub(super) struct Incidents {
     /// A snapshot has these among the fields of level 12.
     #[serde(skip)]
     pub(super) cleared: ClearedHistories,
-    /// The last step back. Before it is the same step as seen from the date before, in case the one
-    /// that it has left was wrong too. A snapshot has these among the fields of level 12, too.
+    /// The dates that the clock may return to, the oldest first; also among the fields of level 12.
     #[serde(skip)]
-    pub(super) set_backs: Vec<Arc<SetBack>>,
+    pub(super) dates: Vec<Arc<LeftDate>>,
     /// The last corrections of a wrong date, the oldest first; also among the fields of level 12.
     #[serde(skip)]
     pub(super) corrections: Vec<Correction>,
@@ -68,7 +67,7 @@ impl Incidents {
             if correction.entries.contains(&index) { correction.real_time(at).min(now) } else { at }
         });
         self.corrections.push(correction);
-        self.corrections.drain(..self.corrections.len().saturating_sub(CORRECTIONS_MAX));
+        self.corrections.drain(..self.corrections.len().saturating_sub(DATES_MAX));
     }
 
     /// Renames a job in what the correction of a wrong date needs.
@@ -79,22 +78,16 @@ impl Incidents {
             for pause in jump.pauses.iter_mut().filter(|it| it.scope == old) {
                 pause.scope = new.clone();
             }
-            if let Some(start) = &mut jump.start {
-                move_entry(&mut Arc::make_mut(start).decided, from, to);
-            }
         }
-        for back in self.set_backs.iter_mut().map(Arc::make_mut) {
-            move_entry(&mut back.jobs, from, to);
-            back.pauses.remove(&new);
-            if back.pauses.remove(&old) {
-                back.pauses.insert(new.clone());
-            }
+        for date in self.dates.iter_mut().map(Arc::make_mut) {
+            move_entry(&mut date.jobs, from, to);
+            move_entry(&mut date.pauses, &old, &new);
         }
     }
 }
 
 /// Gives the entry of a job its new name. What a deleted job has left under that name is dropped.
-pub(super) fn move_entry<T>(map: &mut BTreeMap<JobName, T>, from: &JobName, to: &JobName) {
+pub(super) fn move_entry<K: Clone + Ord, T>(map: &mut BTreeMap<K, T>, from: &K, to: &K) {
     let entry = map.remove(from);
     map.remove(to);
     map.extend(entry.map(|it| (to.clone(), it)));
@@ -107,107 +100,64 @@ pub(super) struct Jump {
     pub(super) to: Wall,
     /// The pauses that it has ended.
     pub(super) pauses: Vec<Pause>,
-    /// `None` below level 12. A snapshot has this among the fields of that level.
-    #[serde(skip)]
-    pub(super) start: Option<Arc<JumpStart>>,
 }
 
-impl Jump {
-    /// Returns whether a clock that is set back to `to` undoes it.
-    pub(super) fn is_undone_at(&self, to: Wall) -> bool {
-        to + JUMP_MIN < self.to
-    }
-
-    /// Returns the correction that undoes it in the entry `index`; `None` below level 12.
-    pub(super) fn correction(&self, index: LogIndex, from: Wall, to: Wall) -> Option<Correction> {
-        let start = self.start.as_ref().filter(|_| self.is_undone_at(to))?;
-        let steps = start.steps.clone();
-        Some(Correction { entries: start.index..index, from, to, left: self.from, steps })
-    }
-
-    /// Adds a further jump from `from` to `to`.
-    pub(super) fn extend(&mut self, from: Wall, to: Wall) {
-        self.to = to;
-        if let Some(JumpStart { steps, .. }) = self.start.as_mut().map(Arc::make_mut) {
-            steps.push((from, to));
-            steps.drain(..steps.len().saturating_sub(CORRECTIONS_MAX));
-        }
-    }
-
-    /// Returns what is left of it if a correction is still far ahead of its start. That date may be
-    /// wrong too.
-    pub(super) fn rest_after(mut self, correction: &Correction) -> Option<Self> {
-        let began = Some(correction.began()).filter(|at| self.from + JUMP_MIN < *at)?;
-        let steps = &mut Arc::make_mut(self.start.as_mut()?).steps;
-        steps.retain(|(from, _)| *from < began);
-        for (_, to) in steps {
-            *to = began.min(*to);
-        }
-        let is_over = |it: &Pause| it.from <= correction.left && it.until <= Some(correction.to);
-        self.pauses.retain(is_over);
-        Some(Self { to: correction.to, ..self })
-    }
-}
-
-/// The state of the jobs right before a [`Jump`].
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct JumpStart {
-    /// The entry of the jump.
+/// A date that the cluster's clock has left by more than [`JUMP_MIN`], in either direction.
+///
+/// Its times are those of a clock that has stayed at this date. A time after `left` thus belongs to
+/// a change that was made under another date.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct LeftDate {
+    /// The entry that has left it.
     pub(super) index: LogIndex,
-    /// The last decided time of the jobs that cannot simply go on at the start of the jump.
-    pub(super) decided: BTreeMap<JobName, Wall>,
-    /// The start and the end of each of the jumps in a row, the oldest first.
-    pub(super) steps: Vec<(Wall, Wall)>,
-}
-
-/// The last step back of the cluster's clock by more than [`JUMP_MIN`] that has corrected no jump.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct SetBack {
-    /// The entry that has set the clock.
-    pub(super) index: LogIndex,
-    pub(super) from: Wall,
-    /// `from`, plus the time that has passed under other wrong dates before this step.
+    pub(super) left: Wall,
+    /// `left`, plus the time that has passed under other dates before the last jump.
     pub(super) shown: Wall,
-    pub(super) to: Wall,
-    /// The last decided time and the anchor of the jobs that cannot simply go on at `from`.
+    /// The end of the last jump, by the cluster's clock.
+    pub(super) since: Wall,
+    /// The last decided time and the anchor of the jobs that cannot simply go on at `left`.
     pub(super) jobs: BTreeMap<JobName, (Wall, Wall)>,
-    /// The pauses whose ends have moved with the clock.
-    pub(super) pauses: BTreeSet<Scope>,
+    pub(super) pauses: BTreeMap<Scope, KeptEnd>,
 }
 
-/// The end of a wrong date: the clock was set from `from` to `to`.
+impl LeftDate {
+    /// Returns whether the clock has run for at most [`JUMP_MIN`] under other dates.
+    pub(super) fn is_recent(&self) -> bool {
+        self.shown <= self.left + JUMP_MIN
+    }
+
+    /// Returns what becomes of one of its times if the clock returns to `to`. The servers may have
+    /// been off, so a change under another date keeps its age.
+    pub(super) fn real_time(&self, at: Wall, to: Wall) -> Wall {
+        to.min(if at > self.left { moved(at, self.shown, to) } else { at })
+    }
+}
+
+/// The end of a pause by a [`LeftDate`].
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct KeptEnd {
+    pub(super) end: Wall,
+    /// Whether it was set under another date.
+    pub(super) is_new: bool,
+    /// The end that the pause had after the last jump. Any other one has been set since.
+    pub(super) seen: Wall,
+}
+
+/// The end of a wrong date, which showed `from` when the clock was set to `to`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Correction {
     /// The entries that were written under the wrong date.
     pub(crate) entries: Range<LogIndex>,
     pub(super) from: Wall,
     pub(super) to: Wall,
-    /// The time that the clock had left for the wrong date.
+    /// The time that the clock had left for the first wrong date.
     pub(super) left: Wall,
-    /// The steps of the [`Jump`] that it undoes.
-    pub(super) steps: Vec<(Wall, Wall)>,
 }
 
 impl Correction {
     /// Returns the real time of a time stamp of one of its entries.
     pub(crate) fn real_time(&self, at: Wall) -> Wall {
-        // The first of two jumps in a row may have been right.
-        let is_right = self.to < self.from && at <= self.to;
-        if is_right { at } else { moved(self.by_last_date(at), self.from, self.to).max(self.left) }
-    }
-
-    /// Returns a time stamp of any of its wrong dates as the last one would have shown it.
-    pub(super) fn by_last_date(&self, at: Wall) -> Wall {
-        let carry = |at: Wall, &(from, to): &(Wall, Wall)| {
-            if self.left < at && at <= from { moved(at, from, to) } else { at }
-        };
-        self.steps.iter().fold(at, carry)
-    }
-
-    /// Returns the real time at which the clock has jumped to its first wrong date.
-    pub(super) fn began(&self) -> Wall {
-        let wrong = self.steps.iter().find(|(_, to)| self.to + JUMP_MIN < *to);
-        wrong.or(self.steps.last()).map_or(self.left, |(_, to)| self.real_time(*to))
+        moved(at, self.from, self.to).max(self.left)
     }
 }
 

@@ -29,8 +29,7 @@ impl State {
     /// Sets the cluster's clock to `to`. Before that it shows the time stamp of `turn`.
     pub(super) fn set_clock(&mut self, turn: &mut Turn, to: Wall) -> Applied {
         let from = turn.stamp;
-        self.note_set_back(turn, from, to);
-        self.correct_anchors(turn, from, to);
+        self.change_date(turn, from, to);
         self.last_stamp = to;
         self.last_claim.0 = moved(self.last_claim.0, from, to);
         self.runs.move_times(|at| moved(at, from, to));
@@ -44,8 +43,6 @@ impl State {
         if to < from && self.level >= Level::KEPT_PROBLEMS {
             self.put_back_notes(from, to);
         }
-        let left_at = self.undo_set_back(turn, from, to);
-        self.note_jump(turn, left_at.unwrap_or(from), to);
         self.undo_jump(turn, from, to);
         // A recovery by a clock that was ahead must not keep jobs from running until then.
         self.incidents.gaps.iter_mut().for_each(|gap| gap.until = gap.until.min(to));

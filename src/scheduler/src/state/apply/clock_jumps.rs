@@ -7,9 +7,10 @@
 //! A clock that is set back by as much may be wrong too, as after a boot without a battery. If it
 //! returns, the jobs go on where it has left: the years between are no outage.
 //!
-//! The date that ends a wrong one may be wrong too, so the time before both is remembered.
+//! The date that ends a wrong one may be wrong too. So each date that the clock leaves is
+//! remembered as a [`LeftDate`], and each jump goes on from the one that is nearest to its end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,15 +21,12 @@ use crate::model::pause_scope::Scope;
 use crate::state::State;
 use crate::state::capacity::pauses::Pause;
 use crate::state::catalog::job_times::{is_interval, moved, put_back, put_forward};
-use crate::state::incidents::{Correction, JUMP_MIN, Jump, JumpStart, SetBack};
+use crate::state::incidents::{Correction, DATES_MAX, JUMP_MIN, Jump, KeptEnd, LeftDate};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
 /// How long the clock has to run after a jump before it can end a pause.
 const TRUSTED_AFTER: Duration = Duration::from_secs(600);
-
-/// A clock returns from the past if it comes at least this close to the time that it has left.
-const RETURNS_WITHIN: Duration = Duration::from_secs(3_600);
 
 impl State {
     /// Returns the time before which no pause ends by itself, if a jump has passed the end of one.
@@ -57,171 +55,209 @@ impl State {
     /// Notes the time of a node's start. Servers that start with a wrong clock do not set it.
     pub(super) fn note_start(&mut self, turn: &mut Turn, now: Wall) {
         let before = self.last_stamp;
-        let left_at = self.undo_set_back(turn, before, now);
-        self.note_jump(turn, left_at.unwrap_or(before), now);
-        let has_jumped = self.incidents.jump.as_ref().is_some_and(|it| it.to == now);
-        if before < now && (has_jumped || left_at.is_some()) {
-            self.capacity.prolong_drains(before, now);
+        if before < now {
+            self.change_date(turn, before, now);
+            if self.level >= Level::INCIDENTS && before + JUMP_MIN < now {
+                self.capacity.prolong_drains(before, now);
+            }
         }
     }
 
     /// Notes that the clock has gone from `from` to `to` without a sign that this time has passed.
-    pub(super) fn note_jump(&mut self, turn: &Turn, from: Wall, to: Wall) {
+    fn note_jump(&mut self, from: Wall, to: Wall) {
         if self.level < Level::INCIDENTS || to.saturating_since(from) <= JUMP_MIN {
             return;
         }
         let earlier = self.incidents.jump.take().filter(|it| from < it.to + JUMP_MIN);
-        let mut jump = earlier.unwrap_or_else(|| {
-            let start = (self.level >= Level::KEPT_TIMES).then(|| self.jump_start(turn, from));
-            Jump { from, to, pauses: Vec::new(), start }
-        });
-        jump.extend(from, to);
-        self.incidents.jump = Some(jump);
+        let (from, pauses) = earlier.map_or((from, Vec::new()), |it| (it.from, it.pauses));
+        self.incidents.jump = Some(Jump { from, to, pauses });
     }
 
-    fn jump_start(&mut self, turn: &Turn, from: Wall) -> Arc<JumpStart> {
+    /// Prepares jobs and pauses for a clock that is about to go from `from` to `to`.
+    pub(super) fn change_date(&mut self, turn: &mut Turn, from: Wall, to: Wall) {
+        if self.level < Level::KEPT_TIMES || distance(from, to) <= JUMP_MIN {
+            return self.note_jump(from, to);
+        }
         self.catalog.finish_pass(self.capacity.pauses());
-        let own = |job: &Arc<Job>| last_decided(job, from).map(|at| (job.spec.name.clone(), at));
-        let decided = self.jobs().filter_map(own).collect();
-        Arc::new(JumpStart { index: turn.index, decided, steps: Vec::new() })
-    }
-
-    /// Notes that the clock is about to be set from `from` to `to`, if that may be a wrong date.
-    pub(super) fn note_set_back(&mut self, turn: &Turn, from: Wall, to: Wall) {
-        if self.level < Level::KEPT_TIMES || from.saturating_since(to) <= JUMP_MIN {
-            return;
-        }
-        let near_to = to + JUMP_MIN;
-        self.carry_to_last_date(turn, from, to);
-        // A pause that has begun under the other date keeps its remaining duration.
-        let jumped_to = self.incidents.jump.as_ref().map(|it| it.to);
-        let pauses = self.move_pauses(from, to, |it| it.from > near_to && it.until > jumped_to);
-        if self.incidents.jump.as_ref().is_some_and(|it| it.from <= near_to && near_to < it.to) {
-            return;
-        }
-        // A date far before an old jump does not show that the jump was wrong.
-        self.incidents.jump.take_if(|it| it.to + JUMP_MIN < from);
-        // Undoing a jump forgets what has run since, so then nothing before `from` is due again.
-        let keeps_served = self.incidents.jump.is_none();
-        let jobs = self.jobs().filter_map(|job| {
-            let decided = last_decided(job, from);
-            // The times of `@after` and `@every` count from the anchor.
-            let is_special = decided.is_some() || job.spec.schedule.contains('@');
-            let decided = decided.filter(|_| keeps_served).unwrap_or(from);
-            (is_special && !is_interval(&job.spec, self.level))
-                .then(|| (job.spec.name.clone(), (decided, job.anchor)))
-        });
-        let jobs = jobs.collect();
-        let back = SetBack { index: turn.index, from, shown: from, to, jobs, pauses };
-        let earlier = self.seen_from_date_before(&back);
-        self.incidents.set_backs = earlier.into_iter().chain([back]).map(Arc::new).collect();
-    }
-
-    /// Lets the pauses and acknowledgements of earlier wrong dates count by the last one, if the
-    /// clock is about to be corrected.
-    fn carry_to_last_date(&mut self, turn: &Turn, from: Wall, to: Wall) {
-        let Some(jump) = &mut self.incidents.jump else { return };
-        let Some(correction) = jump.correction(turn.index, from, to) else { return };
-        let carried = |at: Wall| if at > to + JUMP_MIN { correction.by_last_date(at) } else { at };
-        let end = |it: &Pause| it.until.map(|end| moved(end, it.from, carried(it.from)));
-        for pause in jump.pauses.iter_mut().filter(|it| carried(it.from) != it.from) {
-            pause.until = end(pause).map(|end| moved(end, from, to));
-        }
-        let open = self.pauses().open().filter(|it| end(it) != it.until);
-        let open: Vec<Pause> = open.map(|it| Pause { until: end(it), ..it.clone() }).collect();
-        for pause in open {
-            self.capacity.change_pauses(|all| all.begin(pause));
-        }
-        self.move_notes(carried);
-    }
-
-    /// Returns a step back as if it had left the date before the last jump or step back.
-    fn seen_from_date_before(&self, back: &SetBack) -> Option<SetBack> {
-        let mut earlier = match self.incidents.jump.as_ref().filter(|it| it.is_undone_at(back.to)) {
-            Some(jump) => self.as_set_back(jump)?,
-            None => SetBack::clone(self.incidents.set_backs.first()?),
-        };
-        let shown = moved(back.from, earlier.to, earlier.shown);
-        let saved_after = earlier.from.min(earlier.to);
-        for job in self.jobs().filter(|job| job.anchor > saved_after) {
-            let saved = moved(job.anchor, back.from, shown).max(earlier.from + TICK);
-            earlier.jobs.insert(job.spec.name.clone(), (saved, saved));
-        }
-        earlier.pauses.extend(back.pauses.iter().cloned());
-        Some(SetBack { index: back.index, shown, to: back.to, ..earlier })
-    }
-
-    /// Returns where a jump has left the jobs, in the form of a step back.
-    fn as_set_back(&self, jump: &Jump) -> Option<SetBack> {
-        let (start, from) = (jump.start.as_ref()?, jump.from);
-        let mut jobs = BTreeMap::new();
-        for job in self.jobs() {
-            let decided = start.decided.get(&job.spec.name).copied();
-            if decided.is_some() || job.spec.schedule.contains('@') {
-                jobs.insert(job.spec.name.clone(), (decided.unwrap_or(from), job.anchor));
+        let since = self.incidents.dates.last().map_or(from, |it| it.since);
+        let mut dates = self.leave_date(turn.index, since, from);
+        let present = dates.len() - 1;
+        // A step back to a time of the present date does not show that this date is wrong.
+        let is_within = to < from && since <= to + JUMP_MIN;
+        let reached = (0..=present).filter(|&it| !is_within && dates[it].left <= to + JUMP_MIN);
+        let nearest = reached.min_by_key(|&it| distance(dates[it].shown, to));
+        let is_exact = nearest.is_some_and(|it| to <= dates[it].shown + JUMP_MIN);
+        // Times before a date that the clock has just left cannot have passed in an outage.
+        let is_past = |it: usize| dates[..it].iter().any(|it| it.is_recent() && to < it.left);
+        let nearest = nearest.filter(|&it| is_exact || !is_past(it));
+        if let Some(nearest) = nearest.filter(|&it| it < present) {
+            self.return_to_date(turn, &dates, nearest, to);
+            // If there is a jump from that date on, it may be wrong too.
+            dates.truncate(nearest + usize::from(!is_exact));
+        } else {
+            // A date that has lasted replaces those that it has overtaken.
+            dates.retain(|it| from <= since + JUMP_MIN || from <= it.left);
+            if nearest.is_some() {
+                self.note_jump(from, to);
+            } else {
+                self.go_to_past_date(turn, &mut dates, from, to);
             }
         }
-        let pauses = BTreeSet::new();
-        Some(SetBack { index: start.index, from, shown: from, to: jump.to, jobs, pauses })
-    }
-
-    /// Lets the jobs go on where the clock has left, if its jump from `from` to `to` returns from
-    /// the past. Returns the time that it had left.
-    pub(super) fn undo_set_back(&mut self, turn: &mut Turn, from: Wall, to: Wall) -> Option<Wall> {
-        let reached =
-            self.incidents.set_backs.iter().filter(|it| {
-                from + JUMP_MIN < to && from < it.from && it.from <= to + RETURNS_WITHIN
-            });
-        let back = Arc::clone(reached.max_by_key(|it| it.from)?);
-        self.incidents.set_backs.clear();
-        // What the clock would show if it had not been set back. The time since was an outage.
-        let unset = moved(from, back.to, back.shown).min(to);
-        self.move_pauses(from, unset, |it| {
-            it.until < Some(back.from) || back.pauses.contains(&it.scope)
-        });
-        self.catalog.finish_pass(self.capacity.pauses());
-        let entries = back.index..turn.index;
-        let correction = Correction { entries, from, to, left: back.from, steps: Vec::new() };
-        self.move_notes(|at| moved(at, from, if at > back.to { to } else { unset }));
-        // The step back has left no anchor after its end.
-        let is_saved_since = |job: &Job| job.anchor > back.to;
-        let is_behind =
-            |job: &&Arc<Job>| is_saved_since(job) || job.next.is_some_and(|next| next <= back.from);
-        for job in self.jobs().filter(is_behind).cloned().collect::<Vec<_>>() {
-            let job = if is_interval(&job.spec, self.level) {
-                put_back(&job, true, from, if is_saved_since(&job) { to } else { unset })
-            } else if is_saved_since(&job) {
-                let saved = correction.real_time(job.anchor).min(to);
-                // A later anchor could make an `@after` due again.
-                let has_run = !self.done_single_times(&job).is_empty();
-                put_forward(&job, saved, if has_run { job.anchor } else { saved })
-            } else {
-                let own = back.jobs.get(&job.spec.name).copied();
-                let (decided, anchor) = own.unwrap_or((back.from, job.anchor));
-                // A later anchor is that of a schedule which was saved under an earlier wrong date.
-                let real = |at: Wall| if anchor > back.from { moved(at, unset, to) } else { at };
-                put_forward(&job, real(decided).min(to), real(anchor).min(to))
-            };
-            self.store_job(turn, Arc::new(job));
+        let ends = self.pause_ends();
+        for date in &mut dates {
+            date.since = to;
+            date.pauses.retain(|scope, it| ends.get(scope).map(|end| it.seen = *end).is_some());
         }
-        self.incidents.add_correction(correction);
-        Some(back.from)
+        let surplus = dates.len().saturating_sub(DATES_MAX);
+        self.incidents.dates = dates.into_iter().skip(surplus).map(Arc::new).collect();
     }
 
-    /// Moves the ends of some pauses as far as from `from` to `to`, and returns their scopes.
-    fn move_pauses(
+    /// Returns the remembered dates with what has changed from `since` to `now`, and then the
+    /// present one.
+    fn leave_date(&self, index: LogIndex, since: Wall, now: Wall) -> Vec<LeftDate> {
+        let mut present = LeftDate { index, left: now, shown: now, since, ..LeftDate::default() };
+        for job in self.jobs().filter(|job| !is_interval(&job.spec, self.level)) {
+            let decided = last_decided(job, now);
+            // The times of `@after` and `@every` count from the anchor.
+            if decided.is_some() || job.spec.schedule.contains('@') {
+                present.jobs.insert(job.spec.name.clone(), (decided.unwrap_or(now), job.anchor));
+            }
+        }
+        let kept = |(scope, end)| (scope, KeptEnd { end, is_new: false, seen: end });
+        present.pauses = self.pause_ends().into_iter().map(kept).collect();
+        let mut dates = Vec::from_iter(self.incidents.dates.iter().map(|it| LeftDate::clone(it)));
+        for date in &mut dates {
+            date.shown = moved(now, since, date.shown);
+            // A jump leaves no anchor after its end.
+            for job in self.jobs().filter(|job| job.anchor > since) {
+                let saved = moved(job.anchor, now, date.shown).max(date.left + TICK);
+                date.jobs.insert(job.spec.name.clone(), (saved, saved));
+            }
+            for (scope, &KeptEnd { seen, .. }) in &present.pauses {
+                if date.pauses.get(scope).is_none_or(|it| it.seen != seen) {
+                    // An end beyond a later date was given by that date, as by the client's clock.
+                    let is_new = !(now..=seen).contains(&date.left);
+                    let end = if is_new { moved(seen, now, date.shown) } else { seen };
+                    date.pauses.insert(scope.clone(), KeptEnd { end, is_new, seen });
+                }
+            }
+        }
+        dates.push(present);
+        dates
+    }
+
+    /// Goes on from the date number `nearest` at the time `to`. The later dates were wrong.
+    fn return_to_date(&mut self, turn: &mut Turn, dates: &[LeftDate], nearest: usize, to: Wall) {
+        let (date, from) = (&dates[nearest], dates[dates.len() - 1].left);
+        let first = dates[..nearest].iter().find(|it| it.is_recent()).unwrap_or(date);
+        self.move_pauses(to, |pause| {
+            let kept = date.pauses.get(&pause.scope)?;
+            Some(if kept.is_new { moved(kept.end, date.shown, to) } else { kept.end })
+        });
+        let ended = self.reopen_pauses(to);
+        self.note_jump(first.shown.min(date.shown), to);
+        if let Some(jump) = &mut self.incidents.jump {
+            jump.pauses = ended;
+        }
+        let own_time = |at| moved(by_last_date(&dates[nearest..], at, from), from, date.shown);
+        self.move_notes(|at| date.real_time(own_time(at), to));
+        // If the clock is wrong now, the times that ran before must not run again.
+        let real = to.max(date.left).max(first.left);
+        let last = dates[nearest..].iter().map(|it| it.left).max().filter(|last| real < *last);
+        self.continue_jobs(turn, date, from, to, last);
+        if let Some(last) = last {
+            self.forget_future(turn, real, last);
+        }
+        for (before, wrong) in dates[nearest..].iter().zip(&dates[nearest + 1..]) {
+            let (entries, from) = (before.index..wrong.index, wrong.shown);
+            self.incidents.add_correction(Correction { entries, from, to, left: date.left });
+        }
+    }
+
+    /// Goes on at `to` as if no time had passed. The last of the dates is the one at `from`.
+    fn go_to_past_date(&mut self, turn: &mut Turn, dates: &mut [LeftDate], from: Wall, to: Wall) {
+        let Some(first) = dates.iter().find(|it| it.is_recent()) else { return };
+        // A pause that has begun under another date keeps its remaining duration.
+        self.move_pauses(to, |pause| {
+            let kept = first.pauses.get(&pause.scope)?;
+            (from < to || to + JUMP_MIN < pause.from).then(|| moved(kept.end, first.shown, to))
+        });
+        self.move_notes(|at| moved(by_last_date(dates, at, from), from, to));
+        // A date far before an old jump does not show that the jump was wrong.
+        self.incidents.jump.take_if(|it| it.to + JUMP_MIN < from);
+        let Some(present) = dates.last_mut() else { return };
+        if from < to {
+            let date = LeftDate { left: to, shown: to, since: present.since, ..Default::default() };
+            self.continue_jobs(turn, &date, from, to, None);
+        } else if self.incidents.jump.is_some() {
+            // Undoing a jump forgets what has run since, so nothing before `from` is due again.
+            present.jobs.values_mut().for_each(|(decided, _)| *decided = from.max(*decided));
+        }
+    }
+
+    /// Lets the jobs go on where a date has left them. The times that have really passed since are
+    /// late. `last` is the latest time that the clock has shown, if that is in the future.
+    fn continue_jobs(
         &mut self,
+        turn: &mut Turn,
+        date: &LeftDate,
         from: Wall,
         to: Wall,
-        moves: impl Fn(&Pause) -> bool,
-    ) -> BTreeSet<Scope> {
-        let chosen = self.pauses().open().filter(|it| it.until.is_some() && moves(it));
-        let chosen: Vec<Pause> = chosen.cloned().collect();
-        for pause in &chosen {
-            let until = pause.until.map(|end| moved(end, from, to).max(to + TICK));
-            self.capacity.change_pauses(|all| all.begin(Pause { until, ..pause.clone() }));
+        last: Option<Wall>,
+    ) {
+        for old in self.jobs().cloned().collect::<Vec<_>>() {
+            let own = date.jobs.get(&old.spec.name).copied();
+            let (decided, anchor) = own.unwrap_or((date.left, old.anchor));
+            let is_saved = anchor > date.left || old.anchor > date.since;
+            let is_behind = is_saved || old.next.is_some_and(|next| next <= date.left);
+            let anchor = date.real_time(anchor, to);
+            let begin = date.real_time(decided, to).max(anchor);
+            let job = if is_interval(&old.spec, self.level) {
+                // `set_clock` moves an interval back.
+                let now = if is_saved { to } else { date.shown.min(to) };
+                (is_behind && from < now).then(|| put_back(&old, true, from, now))
+            } else if begin < old.cursor {
+                let job = Job { anchor: anchor.min(old.anchor), ..Job::clone(&old) };
+                let mut job = put_back(&job, false, from, begin);
+                if let Some(last) = last {
+                    // A period can reach to the next time of a schedule that has been replaced.
+                    if date.index <= LogIndex(job.revision.0) {
+                        job.served.remove(moved(date.left, date.shown, to).max(date.left), last);
+                    }
+                    forget_misses(&mut job, begin);
+                    self.alerts.forget_future(&job.spec.name, begin);
+                }
+                Some(job)
+            } else {
+                // A later anchor could make an `@after` due again.
+                let has_run = is_saved && !self.done_single_times(&old).is_empty();
+                is_behind
+                    .then(|| put_forward(&old, begin, if has_run { old.anchor } else { anchor }))
+            };
+            if let Some(job) = job {
+                self.store_job(turn, Arc::new(job));
+            }
         }
-        chosen.into_iter().map(|pause| pause.scope).collect()
+    }
+
+    /// Returns the ends of the open pauses, and of those that the last jump has ended.
+    fn pause_ends(&self) -> BTreeMap<Scope, Wall> {
+        let ended = self.incidents.jump.iter().flat_map(|it| &it.pauses);
+        let all = ended.chain(self.pauses().open());
+        all.filter_map(|it| Some((it.scope.clone(), it.until?))).collect()
+    }
+
+    /// Replaces some of these ends, for a clock that is about to be set to `to`.
+    fn move_pauses(&mut self, to: Wall, new_end: impl Fn(&Pause) -> Option<Wall>) {
+        let until =
+            |it: &Pause| it.until.and(new_end(it)).map(|end| end.max(it.from.min(to) + TICK));
+        for pause in self.incidents.jump.iter_mut().flat_map(|it| &mut it.pauses) {
+            pause.until = until(pause).or(pause.until);
+        }
+        let changed = |it: &Pause| Some(Pause { until: Some(until(it)?), ..it.clone() });
+        for pause in Vec::from_iter(self.pauses().open().filter_map(changed)) {
+            self.capacity.change_pauses(|all| all.begin(pause));
+        }
     }
 
     /// Keeps a pause that is about to end by itself, if the last jump has passed its end.
@@ -234,62 +270,40 @@ impl State {
         }
     }
 
-    /// Gives the schedules that were saved under a date in the future the real time of that change,
-    /// if the clock is about to be corrected. The anchor of an interval moves with the clock.
-    pub(super) fn correct_anchors(&mut self, turn: &mut Turn, from: Wall, to: Wall) {
-        let jump = self.incidents.jump.as_ref();
-        let Some(correction) = jump.and_then(|it| it.correction(turn.index, from, to)) else {
-            return;
-        };
-        self.catalog.finish_pass(self.capacity.pauses());
-        let is_ahead = |job: &&Arc<Job>| {
-            job.anchor > to.max(correction.left) && !is_interval(&job.spec, self.level)
-        };
-        for job in self.jobs().filter(is_ahead).cloned().collect::<Vec<_>>() {
-            let anchor = correction.real_time(job.anchor);
-            self.store_job(turn, Arc::new(Job { anchor, ..Job::clone(&job) }));
-        }
-    }
-
-    /// Undoes the last jump, if the clock has been set back from `from` to long before its end.
-    pub(super) fn undo_jump(&mut self, turn: &mut Turn, from: Wall, to: Wall) {
-        let Some(jump) = self.incidents.jump.take_if(|it| it.is_undone_at(to)) else { return };
-        let correction = jump.correction(turn.index, from, to);
-        for pause in jump.pauses.iter().filter(|pause| pause.until > Some(to)).cloned() {
+    /// Forgets the last jump, and begins the pauses again that it has ended before their time.
+    /// Returns those that are over at `now`.
+    fn reopen_pauses(&mut self, now: Wall) -> Vec<Pause> {
+        let mut ended = self.incidents.jump.take().map_or_else(Vec::new, |it| it.pauses);
+        for pause in ended.iter().filter(|pause| pause.until > Some(now)).cloned() {
             let scope = pause.scope.clone();
             let is_deleted = matches!(&scope, Scope::Job(name) if self.job(name).is_none());
             if !is_deleted && self.pauses().get(&scope).is_none() {
                 self.change_pause(&scope, |all| {
-                    all.begin(Pause { from: pause.from.min(to), ..pause })
+                    all.begin(Pause { from: pause.from.min(now), ..pause })
                 });
             }
         }
-        // If the clock is wrong now, the times that ran before the jump must not run again.
-        let real = to.max(jump.from);
-        self.incidents.past_times.forget_future(real, from);
+        ended.retain(|pause| pause.until <= Some(now));
+        ended
+    }
+
+    /// Undoes the last jump, if the clock has been set back from `from` to long before its end.
+    pub(super) fn undo_jump(&mut self, turn: &mut Turn, from: Wall, to: Wall) {
+        if let Some(jump) = self.incidents.jump.as_ref().filter(|it| to + JUMP_MIN < it.to) {
+            // If the clock is wrong now, the times that ran before the jump must not run again.
+            let real = to.max(jump.from);
+            self.reopen_pauses(to);
+            self.forget_future(turn, real, from);
+        }
+    }
+
+    /// Forgets what was missed or done after `now`, and up to `last`.
+    fn forget_future(&mut self, turn: &mut Turn, now: Wall, last: Wall) {
+        self.incidents.past_times.forget_future(now, last);
         for old in self.jobs().cloned().collect::<Vec<_>>() {
-            let mut job = without_future(&old, real, from);
-            // A period can reach to the next time of a schedule that has been replaced since.
-            if let Some(it) = &correction
-                && it.entries.contains(&LogIndex(job.revision.0))
-            {
-                job.served.remove(it.began(), from);
-            }
-            let mut decided = real;
-            // The times that have really passed under the wrong date are late, not missed.
-            let own = jump.start.as_ref().and_then(|it| it.decided.get(&job.spec.name));
-            let begin = own.map_or(jump.from, |own| real.min(*own)).max(job.anchor);
-            if self.level >= Level::KEPT_TIMES
-                && begin < job.cursor
-                && !is_interval(&job.spec, self.level)
-            {
-                (job, decided) = (put_back(&job, false, from, begin), begin);
-                if job.totals.missed_at > begin {
-                    job.totals.edit(|totals| totals.missed_at = Wall::default());
-                }
-            }
+            let job = without_future(&old, now, last);
             if self.level >= Level::KEPT_PROBLEMS {
-                self.alerts.forget_future(&job.spec.name, decided);
+                self.alerts.forget_future(&job.spec.name, now);
             } else if job != *old {
                 self.alerts.forget_job(&job.spec.name);
             }
@@ -297,11 +311,18 @@ impl State {
                 self.store_job(turn, Arc::new(job));
             }
         }
-        if let Some(correction) = correction {
-            self.incidents.jump = jump.rest_after(&correction);
-            self.incidents.add_correction(correction);
-        }
     }
+}
+
+fn distance(one: Wall, two: Wall) -> Duration {
+    one.max(two).saturating_since(one.min(two))
+}
+
+/// Returns the time of a note as the clock that now shows `now` would have shown it. A jump forward
+/// leaves the notes at their date.
+fn by_last_date(dates: &[LeftDate], at: Wall, now: Wall) -> Wall {
+    let own = dates.iter().find(|it| at <= it.shown && it.shown < now);
+    own.map_or(at, |it| moved(at, it.shown, now))
 }
 
 /// Returns the time after which a job has still to run, unless that is `now`. A disabled job has no
@@ -321,8 +342,12 @@ fn without_future(job: &Job, now: Wall, last: Wall) -> Job {
     job.status_time = job.status_time.min(now);
     job.last_success = job.last_success.min(Some(now));
     job.last_error = job.last_error.min(Some(now));
-    if job.totals.missed_at > now {
+    forget_misses(&mut job, now);
+    job
+}
+
+fn forget_misses(job: &mut Job, after: Wall) {
+    if job.totals.missed_at > after {
         job.totals.edit(|totals| totals.missed_at = Wall::default());
     }
-    job
 }
