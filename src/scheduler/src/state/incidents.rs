@@ -1,6 +1,6 @@
 //! What the cluster remembers of its bad days: [`Incidents`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
