@@ -125,7 +125,7 @@ impl OldWork {
             None if has_one_run_a_time(state, run) => {
                 let job = state.job(&run.job)?;
                 let time = self.repairs.names.period(state, (job, number), run.time());
-                Piece { time, places: Vec::new() }
+                Piece { time, twin: None, places: Vec::new() }
             }
             None => return None,
         };

@@ -9,7 +9,7 @@ use std::fmt;
 
 use chrono::NaiveDate;
 use cronclave_core::history::change::Change;
-use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::run_values::Datum;
@@ -21,6 +21,8 @@ use cronclave_scheduler::dispatch::timing::time_zone_of;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Piece {
     pub(super) time: Wall,
+    /// The manual run that it belongs to, if another one was started at the same moment before.
+    pub(super) twin: Option<ExecutionId>,
     /// From the run that no step has called down to the process.
     pub(super) places: Vec<Place>,
 }
@@ -47,7 +49,7 @@ impl Piece {
     }
 
     pub(super) fn with(&self, place: Place) -> Self {
-        Self { time: self.time, places: self.places.iter().cloned().chain([place]).collect() }
+        Self { places: self.places.iter().cloned().chain([place]).collect(), ..*self }
     }
 }
 
@@ -70,6 +72,8 @@ pub(super) struct Names {
     count: usize,
     /// The times of the regular runs of a day, for jobs that run once a day.
     nights: BTreeMap<(usize, NaiveDate), BTreeSet<Wall>>,
+    /// The first manual run that a job has had for each moment that is no scheduled time.
+    moments: BTreeMap<(usize, Wall), ExecutionId>,
 }
 
 impl Names {
@@ -99,6 +103,13 @@ impl Names {
             let number = self.job(&job.spec.name, job.created);
             self.nights.entry((number, day)).or_default().insert(time);
         }
+    }
+
+    /// Returns the id of a manual run that shares its moment with an earlier one of the same job.
+    /// Neither is for a scheduled time, so each has its own work.
+    pub(super) fn twin(&mut self, job: usize, run: &Execution) -> Option<ExecutionId> {
+        let moment = run.is_for_now().then_some((job, run.time()))?;
+        (*self.moments.entry(moment).or_insert(run.group) != run.group).then_some(run.group)
     }
 
     /// Returns the time of the regular run whose period a run for `time` is about.

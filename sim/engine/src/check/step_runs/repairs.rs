@@ -152,13 +152,14 @@ impl StepRuns {
                     self.repairs.names.on_regular_run(state, job, run.time());
                 }
                 let time = self.repairs.names.period(state, (job, number), run.time());
+                let twin = self.repairs.names.twin(number, run);
                 let follows_parent = run.trigger == Trigger::Parent && round == 0;
                 let parent = run.course.after.filter(|_| follows_parent);
                 let parent = parent.and_then(|it| self.repairs.origins.get(&it)?.cause);
                 let requested = run.is_rerun().then_some(index);
                 let is_without_caller = known.as_ref().is_some_and(|it| !it.places.is_empty());
                 Origin {
-                    above: known.unwrap_or(Piece { time, places: Vec::new() }),
+                    above: known.unwrap_or(Piece { time, twin, places: Vec::new() }),
                     round,
                     top,
                     requested,
@@ -288,13 +289,13 @@ impl Repairs {
     /// Returns the entry that has marked the time of a piece as done, or its step.
     pub(super) fn mark_of(&self, piece: &Piece) -> Option<LogIndex> {
         let places = vec![Place { job: piece.places.first()?.job, step: None, item: None }];
-        let of_time = self.marks.get(&Piece { time: piece.time, places }).copied();
+        let of_time = self.marks.get(&Piece { places, ..*piece }).copied();
         of_time.into_iter().chain(self.mark_of_step(piece)).min()
     }
 
     fn mark_of_step(&self, piece: &Piece) -> Option<LogIndex> {
         let (last, above) = piece.places.split_last()?;
         let places = [above, &[Place { item: None, ..last.clone() }]].concat();
-        self.marks.get(&Piece { time: piece.time, places }).copied()
+        self.marks.get(&Piece { places, ..*piece }).copied()
     }
 }
