@@ -161,6 +161,9 @@ pub(crate) struct Upkeep {
     /// For each sender, the session and request of its last snapshot that was dropped without an
     /// answer, because it could not be written. The answers are sent when the disk has room again.
     pub(super) unanswered_snapshots: BTreeMap<NodeId, (u64, RpcId)>,
+    /// The last announcement of a snapshot, with its sender and session, if it has to wait until
+    /// another snapshot is checked or installed.
+    pub(super) waiting_announcement: Option<(NodeId, u64, Message)>,
     /// Earliest time of the next attempt to complete a joint membership.
     pub(super) next_joint_retry: Mono,
     /// Whether openraft's heartbeat timer is stopped, because there is no other server.
@@ -451,6 +454,7 @@ impl<M: Machine> Engine<M> {
         // openraft handles the inputs first. That can begin the sync of a new vote, and then the
         // held requests have to wait again.
         self.run_until_idle();
+        self.release_waiting_announcement();
         self.process_held_requests();
         // `run_upkeep` reads openraft's metrics, which have to show the effect of those requests.
         self.run_until_idle();

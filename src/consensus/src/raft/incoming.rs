@@ -107,6 +107,11 @@ impl<M> Incoming<M> {
         }
     }
 
+    /// Returns whether it is being checked or installed, so that no other one can replace it.
+    pub(super) fn is_busy(&self) -> bool {
+        matches!(self.stage, Stage::Verifying { .. } | Stage::Installing(_))
+    }
+
     /// Returns the sender, if there is a session with it.
     pub(super) fn sender(&self) -> Option<Sender> {
         lock(&self.sender).clone()

@@ -12,7 +12,7 @@
 //!
 //! **Invariants**
 //! - At most one snapshot is received at a time. A newly announced one replaces it, unless it is
-//!   already complete.
+//!   being checked or installed. Then the announcement waits until that is done.
 //! - At most [`WINDOW_BYTES`] wait for the disk.
 //! - A former leader gets the higher vote as its answer, and does not disturb the transfer.
 
@@ -60,6 +60,7 @@ impl<M: Machine> Engine<M> {
             return Ok(());
         }
         self.note_leader_alive(peer, vote);
+        self.upkeep.waiting_announcement = None;
         let file = announced.file();
         let committed = self.reading().and_then(|reading| reading.local_committed);
         // Everything in the file is committed here already, so it need not be transferred.
@@ -72,9 +73,8 @@ impl<M: Machine> Engine<M> {
         self.drop_incoming_if_obsolete();
         match &self.incoming {
             Some(incoming) if incoming.file == file => return self.resume(sender, raft),
-            // This snapshot is complete, and will soon be installed or dropped. The sender tries
-            // again later.
-            Some(Incoming { stage: Stage::Verifying { .. } | Stage::Installing(_), .. }) => {
+            Some(incoming) if incoming.is_busy() => {
+                self.upkeep.waiting_announcement = Some((peer, session, announced.begin()));
                 return Ok(());
             }
             Some(_) | None => {}
@@ -86,6 +86,19 @@ impl<M: Machine> Engine<M> {
         incoming.ack(&self.net, 0);
         self.incoming = Some(incoming);
         Ok(())
+    }
+
+    /// Makes an announcement the next request if the snapshot for which it has waited is done. Its
+    /// sender would repeat it only after a long timeout.
+    pub(crate) fn release_waiting_announcement(&mut self) {
+        if self.upkeep.waiting_announcement.is_none() {
+            return;
+        }
+        self.drop_incoming_if_obsolete();
+        let is_busy = self.incoming.as_ref().is_some_and(Incoming::is_busy);
+        if let Some(request) = self.upkeep.waiting_announcement.take_if(|_| !is_busy) {
+            self.held.push_front(request);
+        }
     }
 
     /// Answers a snapshot that covers only entries committed here. openraft confirms it without

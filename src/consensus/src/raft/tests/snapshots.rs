@@ -211,6 +211,30 @@ fn a_snapshot_that_a_slow_disk_installs_does_not_time_out() {
 }
 
 #[test]
+fn a_snapshot_that_is_announced_while_another_is_checked_follows_at_once() {
+    let (mut world, leader, late) = lagging(37);
+    let (first, len) = (world.status(leader).snapshot, snapshot_len(&world, leader));
+    world.heal();
+    world.until("all has come in", |w| (w.counts().chunk_bytes_written == len).then_some(()));
+    hold_tasks(&mut world, late, true);
+    world.isolate(late);
+    let mut seq = 1_000;
+    while world.status(leader).snapshot == first {
+        seq += 1;
+        world.commit(leader, seq, &[8; 6_000]);
+    }
+    let sent = world.counts().snapshots_sent;
+    world.heal();
+    world.until("it is announced", |w| (w.counts().snapshots_sent > sent).then_some(()));
+    world.run_for(Duration::from_secs(1));
+    hold_tasks(&mut world, late, false);
+    world.until("it is installed", |w| (w.status(late).snapshot > first).then_some(()));
+    assert_eq!(world.counts().snapshots_sent, sent + 1, "the sender does not time out");
+    await_equal(&mut world, leader, late, 10_000);
+    world.assert_no_trouble();
+}
+
+#[test]
 fn a_log_that_no_snapshot_bounds_takes_no_more_until_one_is_durable() {
     let (mut world, leader) = World::founded_with(3, 38, |config| {
         small(config);
