@@ -171,7 +171,8 @@ mod tests {
             all_features().map(str::to_owned).collect(),
         ];
         let mut unused = BTreeSet::from_iter(all.concat());
-        // Only the leader proposes this.
+        // Only the leader proposes these.
+        unused.remove(&variant(&RunCommand::KeepRequestIds(Vec::new())));
         unused.remove(&variant(&ClusterRule::EndPauses { scopes: Vec::new() }));
         // Short plans with backfills get there soonest.
         let plans = (0..2_000).map(generate).filter(|plan| plan.end.as_secs() < 30);
