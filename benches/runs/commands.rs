@@ -130,7 +130,11 @@ fn ticks(setup: &Setup) -> [u64; 3] {
         let server = Process::new(setup.cluster.pid(node).cast_signed()).expect("it runs");
         let supervisors = setup.cluster.supervisors(node).into_iter().map(|it| (1, it));
         for (part, process) in supervisors.chain([(0, server)]) {
-            let stat = process.stat().expect("it runs");
+            // Until its `execve`, a command looks like its supervisor. It may have ended since.
+            let stat = match process.stat() {
+                Err(_) if part == 1 => continue,
+                stat => stat.expect("it runs"),
+            };
             ticks[part] += stat.utime + stat.stime;
             ticks[2] += (stat.cutime + stat.cstime).unsigned_abs();
         }
