@@ -190,8 +190,9 @@ impl Many {
 
     /// Gives a server a release with this letter, in which the clocks of `zone` are different.
     fn new_zone_rules(&mut self, what: &str, letter: &str, zone: &str) {
-        let (folder, version) =
-            (self.cluster.path("zones"), format!("{}{letter}", &TZ_VERSION[..4]));
+        // The servers begin with rules of this year, if the built-in ones are older.
+        let year = Utc::now().format("%Y").to_string().max(TZ_VERSION[..4].to_owned());
+        let (folder, version) = (self.cluster.path("zones"), year + letter);
         let file = folder.join(zone);
         let written = fs::create_dir_all(file.with_file_name(""))
             .and_then(|()| fs::write(file, tzif(-3_600)))
