@@ -384,7 +384,7 @@ bench-peers: ## Cost of a write, compared with etcd (needs Go)
 	cd benches/peers && go build -buildvcs=false -o ../../target/peers/peers . \
 	  && go build -buildvcs=false -o ../../target/peers/etcd go.etcd.io/etcd/server/v3
 	PATH=$(CURDIR)/target/peers:$$PATH $(CARGO) bench --locked -p cronclave --bench writes -- \
-	  --peers --go $(CURDIR)/target/peers/peers
+	  --peers --go $(CURDIR)/target/peers/peers --seconds 10
 
 ENGINE_BENCH = --locked --manifest-path benches/engine/Cargo.toml --target-dir target/engine-bench
 bench-engine: ## Cost of an entry in the bare engine, compared with openraft and raft-rs
