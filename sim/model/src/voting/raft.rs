@@ -23,6 +23,10 @@ impl Voting {
                 if state.server(to).term > state.sender(from, fate == Fate::Late).term =>
             {
                 let Server { term, voted_for, .. } = *state.server(to);
+                // A server keeps only the last heartbeat, and a deposed leader's ends no doubt.
+                if matches!(step, Step::Heartbeat { .. }) {
+                    state.server_mut(to).heartbeat = None;
+                }
                 if fate == Fate::Answered {
                     state.server_mut(from).follow(term, voted_for);
                 }
