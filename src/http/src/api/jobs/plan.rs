@@ -332,9 +332,9 @@ async fn durations(asked: &ApiCall, jobs: Vec<(JobName, JobName)>) -> (Durations
 pub(crate) struct Export {
     #[schemars(flatten)]
     file: ClusterFile,
-    /// With `sources=true`: the YAML text of each job that has one.
+    /// The YAML text of each job that has one, if the query has `sources=true`.
     sources: Option<BTreeMap<String, String>>,
-    /// With `revisions=true`: the revision of each job.
+    /// The revision of each job, if the query has `revisions=true`.
     revisions: Option<BTreeMap<String, u64>>,
 }
 
