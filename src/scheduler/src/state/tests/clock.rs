@@ -7,8 +7,10 @@ use crate::model::definitions::{Definition, Edit};
 use crate::model::options::Rules;
 use crate::model::pause_scope::{PauseEnd, Scope};
 use crate::model::recent::Acknowledge;
+use crate::model::run_details::RunRequest;
 use crate::model::served_times::Served;
 use crate::planning::explain::explain;
+use crate::state::claim::Asked;
 use crate::state::command::ClusterRule;
 use crate::state::level::Level;
 use crate::state::parts::Part;
@@ -330,6 +332,31 @@ fn later_run_does_not_count_for_a_single_time_that_never_ran() {
         bench.finish(manual, Outcome::Succeeded);
         let next = bench.at(30).put_timed(after_each(&[10]));
         assert_eq!(next.is_none(), case == "has run", "{case}");
+    }
+}
+
+#[test]
+fn missed_single_time_beside_another_has_run_only_after_a_run_for_it() {
+    for (is_made_up, is_deleted) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        let schedule = format!("@at {}; @at {}", secs(10), secs(20));
+        bench.at(0).put_timed(JobSpec { schedule, ..spec("a") });
+        assert!(bench.take(10, miss()));
+        let mut request = RunRequest::default();
+        request.time = is_made_up.then_some(secs(10));
+        let request = Arc::new(request);
+        let asked = Asked::new(vec![target("n1")], false, None, request, String::new(), false);
+        let manual = bench.at(15).claim("a", Trigger::Manual, Plan::Asked(Box::new(asked)));
+        bench.finish(manual.unwrap().first, Outcome::Succeeded);
+        if is_made_up {
+            bench.run_last(20);
+        }
+        if is_deleted {
+            bench.run(Command::DeleteJob { name: name("a") });
+        }
+        let next = bench.at(30).put_timed(after_each(&[10]));
+        assert_eq!(next.is_none(), is_made_up, "{is_made_up} {is_deleted}");
     }
 }
 
