@@ -146,6 +146,7 @@ impl State {
             turn.edits.push(Edit::new(pause, ended));
         }
         turn.replace_source(name, self.source(name).cloned());
+        let accounts = self.alerts.accounts().get(name).cloned();
         let job = self.remove_job(turn, name)?;
         self.release_alerts(turn.stamp, name, None);
         let waits = |execution: &&Arc<Execution>| execution.outcome == Outcome::Waiting;
@@ -158,7 +159,8 @@ impl State {
             let retimed = self.catalog.retimed(&job);
             let last = retimed.as_ref().unwrap_or(&job);
             self.incidents.past_times.keep_periods(last);
-            self.keep_single_times(last);
+            let times = self.done_single_times_by(last, accounts.as_deref());
+            self.incidents.past_times.keep_single_times(last, &times);
         }
         if !job.spec.ephemeral {
             self.note_cleared(turn, name);

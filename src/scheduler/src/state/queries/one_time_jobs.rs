@@ -13,6 +13,8 @@ use crate::schedule::Schedule;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
+use crate::verdict::Verdict;
+use crate::verdict::recent::RecentAccounts;
 
 impl State {
     /// Returns whether `job` keeps its anchor when it gets the definition `spec` at `stamp`.
@@ -40,14 +42,30 @@ impl State {
 
     /// Returns the times of a job's `@at` and `@after` for which it has run or is running.
     pub(crate) fn done_single_times(&self, job: &Job) -> Vec<Wall> {
+        let accounts = self.alerts.accounts().get(&job.spec.name);
+        self.done_single_times_by(job, accounts.map(|it| &**it))
+    }
+
+    /// As [`Self::done_single_times`], with the accounts of a job that may be deleted already.
+    pub(crate) fn done_single_times_by(
+        &self,
+        job: &Job,
+        accounts: Option<&RecentAccounts>,
+    ) -> Vec<Wall> {
         let mut served = job.served.clone();
         served.pass_over(job.cursor, job.cursor, job.cursor);
         let has_run = |due: Wall| {
             // A later run says nothing about a time that was missed, or older than its schedule.
             let had_turn =
                 self.level < Level::KEPT_TIMES || (due > job.anchor && served.until(due).is_some());
-            let mut times = self.live_of(job).map(|it| it.time()).chain([job.status_time]);
-            times.any(|time| time == due || (time > due && had_turn))
+            let counts = |time: Wall| time == due || (time > due && had_turn);
+            // The status does not show whether a missed time was made up: any manual run gives it
+            // that time, and any later scheduled run replaces it.
+            let has_ended = match accounts.and_then(|it| it.at(due)) {
+                Some(it) if !had_turn => it.last_run().is_some() || it.verdict() != Verdict::Missed,
+                Some(_) | None => counts(job.status_time),
+            };
+            has_ended || self.live_of(job).any(|it| counts(it.time()))
         };
         let rules = self.single_rules(&job.spec, &["@at", "@after"]).into_iter();
         let done = rules.filter(|(at, rule)| {
