@@ -178,7 +178,13 @@ impl Twins {
 
     fn try_job(&mut self, judge: &mut Judge, spec: &JobSpec, seed: u64) {
         let trial = Trial::new(spec, seed);
-        let Bench { facts: plain, given_up, is_paused_at_claim, .. } = trial.run(Form::Plain);
+        let Bench { facts: plain, given_up, is_paused_at_claim, stuck_at, .. } =
+            trial.run(Form::Plain);
+        if let Some(at) = stuck_at {
+            let text = || format!("after {at:?}, the leader writes entries without end: {trial}");
+            self.same_job.check(judge, false, text);
+            return;
+        }
         self.same_job.check(judge, given_up.is_empty(), || {
             format!("{given_up:?} run out of node_wait while all nodes are there: {trial}")
         });

@@ -43,6 +43,9 @@ const BEGIN: Wall = Wall::from_secs(1_767_225_600);
 const LENGTH: Duration = Duration::from_secs(85);
 const EVERY: Duration = Duration::from_secs(10);
 
+/// A leader that writes entries in this many steps of one moment will never stop.
+const STEPS_MAX: u32 = 1_000;
+
 /// Forms of a job that have to make no difference to users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
@@ -204,6 +207,8 @@ pub(super) struct Bench {
     /// Whether a new run has ended an earlier one, whose failure has paused the job. A plain job
     /// has begun by then, and a workflow has not.
     pub(super) is_paused_at_claim: bool,
+    /// The moment at which the leader wrote entries without end. The trial stops there.
+    pub(super) stuck_at: Option<Duration>,
     /// The end of the last period in which a node or the leader was missing.
     lacked: Duration,
     seed: u64,
@@ -303,12 +308,19 @@ impl Bench {
             self.lacked = end;
         }
         if let Some(mut leader) = self.leader.take() {
-            while self.now < end {
+            let mut steps = 0;
+            while self.now < end && self.stuck_at.is_none() {
                 let applied = self.state.applied();
                 let next = self.step(&mut leader);
                 if self.state.applied() == applied {
                     self.look();
                     self.now = next.unwrap_or(end).clamp(self.now + TICK, end);
+                    steps = 0;
+                } else if steps < STEPS_MAX {
+                    steps += 1;
+                } else {
+                    self.stuck_at = Some(self.now);
+                    self.facts.insert((self.now, "entries without end".to_owned()));
                 }
             }
             self.leader = Some(leader);
