@@ -112,7 +112,7 @@ impl Leases {
             return;
         }
         let Some((revision, _)) = self.run_that_is_alone(view, spec) else { return };
-        let Some(state) = view.newest_state() else { return };
+        let state = view.log.committed_state();
         let Some(job) = state.job(&spec.job).filter(|it| it.revision == revision) else { return };
         sink.compared(CHECKER, 1);
         let mut earlier = leased.iter().filter_map(|id| state.open_execution(*id));
@@ -128,7 +128,9 @@ impl Leases {
         view: &View<'_>,
         spec: &LaunchSpec,
     ) -> Option<(Revision, ExecutionId)> {
-        let state = view.judged_state(view.log.committed())?;
+        // A server that starts a process is in its turn, and there may be no other to ask. The
+        // entry that ordered the start is older than this turn, because the journal was synced.
+        let state = (view.is_watched && view.log.has_log()).then(|| view.log.committed_state())?;
         let (execution, job) = (state.live_execution(spec.execution)?, state.job(&spec.job)?);
         if state.live_of(job).any(|it| it.course.is_forced) {
             self.forced.insert(spec.job.clone(), job.revision);
