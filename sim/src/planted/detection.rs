@@ -173,8 +173,11 @@ impl From<Fault> for Detection {
             Fault::RetryNotInDoubt => {
                 by(&["recovery"]).plan("scenarios/retries_after_a_recovery").seen_in(CRONCLAVE)
             }
-            Fault::LaterStepsNotInDoubt | Fault::BackfillNotInDoubt => {
-                by(&["recovery"]).plan("scenarios/repairs_after_a_recovery").seen_in(CRONCLAVE)
+            Fault::LaterStepsNotInDoubt => {
+                by(&["recovery"]).plan("scenarios/later_steps_after_a_recovery").seen_in(CRONCLAVE)
+            }
+            Fault::BackfillNotInDoubt => {
+                by(&["recovery"]).plan("scenarios/backfills_after_a_recovery").seen_in(CRONCLAVE)
             }
             Fault::BackupForgetsOpenTimes => {
                 by(&["recovery"]).plan("scenarios/repairs_after_a_restore").seen_in(CRONCLAVE)

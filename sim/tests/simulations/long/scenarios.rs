@@ -38,6 +38,8 @@ scenarios! {
     steps_without_results,
     repairs_after_a_recovery,
     retries_after_a_recovery,
+    backfills_after_a_recovery,
+    later_steps_after_a_recovery,
     repairs_after_a_restore,
     rejections_overtake_grants,
     waits_under_one_limit,
