@@ -310,6 +310,57 @@ fn job_that_becomes_a_child_during_a_rerun_does_not_follow() {
     }
 }
 
+/// Plans the next round of a job's run in the night.
+fn next_round(cluster: &Cluster, job: &str) -> RunCommand {
+    let (state, at) = (&cluster.bench.state, time(NIGHT));
+    let past = cluster.read(Past::new(state, state.job(&job_name(job)).unwrap(), (at, at)));
+    let record = past.pages[0].rows.iter().rfind(|it| it.course.workflow.is_some()).unwrap();
+    RunCommand::Repeat(past.of_run(record, &Terms::new(false)).unwrap().rest.round.unwrap())
+}
+
+#[test]
+fn plan_is_rejected_if_a_child_has_changed_before_its_commit() {
+    let plans: [fn(&Cluster) -> RunCommand; 4] = [
+        |it| RunCommand::Rerun(it.missing(|it| it.jobs = vec!["job".into()]).command),
+        |it| {
+            let (at, now) = (time(NIGHT), it.bench.now.wall);
+            let options =
+                changed!(BackfillOptions::default(), from = at, to = at, has_children = true);
+            RunCommand::Backfill(it.past((at, at)).backfill(options, None, now).unwrap().runs)
+        },
+        |it| next_round(it, "job"),
+        |it| it.mark_of("job").unwrap(),
+    ];
+    let changes: [fn(&mut Cluster); 6] = [
+        |it| it.put(daily("unrelated", 20)),
+        |it| it.put(child("load", &["child"])),
+        |it| it.command(it.mark_of("child").unwrap()).unwrap(),
+        |it| it.command(next_round(it, "child")).unwrap(),
+        |it| {
+            let bench = &mut it.bench;
+            let job = bench.state.job(&job_name("child")).unwrap();
+            let claim = bench.leader.claim_manual(bench.now.wall, job, &bench.nodes).unwrap();
+            it.apply(Command::Claim(vec![claim]));
+        },
+        |it| {
+            it.apply(Command::ForgetRuns { name: job_name("child") });
+        },
+    ];
+    for (plan, change) in (0..4).flat_map(|plan| (0..6).map(move |change| (plan, change))) {
+        let mut follower = child("child", &["job"]);
+        (follower["steps"], follower["run_on"]) =
+            (json!([{ "name": "ship" }]), json!("completion"));
+        let mut cluster = night(&[payer("job"), daily("load", 13), follower]);
+        cluster.succeed("load");
+        cluster.fail("pay");
+        cluster.fail("ship");
+        let command = plans[plan](&cluster);
+        changes[change](&mut cluster);
+        let expected = (change > 0).then_some(Reject::Changed);
+        assert_eq!(cluster.command(command).err(), expected, "plan {plan}, change {change}");
+    }
+}
+
 #[test]
 fn later_times_of_a_backfill_spare_a_new_child_and_a_marked_one() {
     let (from, to) = (time(NIGHT) - HOUR * 24, time(NIGHT));
