@@ -7,11 +7,12 @@
 //! - A backfill belongs to an existing job, and never changes the job's scheduled times.
 
 use std::collections::BTreeSet;
+use std::slice;
 use std::sync::Arc;
 
 use super::turn::Turn;
 use crate::codec::encode;
-use crate::id::{ExecutionId, JobName};
+use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::model::backfill::{
     ALL_TIMES_MAX, AT_ONCE_MAX, BACKFILLS_MAX, Backfill, BackfillStatus, BackfillTimes, ChildRuns,
     FAILURES_IN_ROW_MAX,
@@ -55,9 +56,14 @@ impl State {
     /// Checks that a plan is for the present definition of its job, and for its present results.
     fn check_revision(&self, plan: &BackfillTimes) -> Result<(), Reject> {
         let job = self.job(&plan.job).ok_or(Reject::JobNotFound)?;
+        let is_outdated = |at: LogIndex| {
+            let (jobs, times) = (slice::from_ref(&plan.job), plan.times.iter().copied());
+            self.flows.is_amended(&plan.job, at)
+                || (plan.options.has_children && self.has_changed_children(jobs, times, at))
+        };
         if job.revision != plan.revision {
             Err(Reject::StaleRevision(job.revision))
-        } else if plan.read_at.is_some_and(|at| self.flows.is_amended(&plan.job, at)) {
+        } else if plan.read_at.is_some_and(is_outdated) {
             Err(Reject::Changed)
         } else {
             Ok(())

@@ -3,6 +3,7 @@
 //! A mark is the record of a run for that time which has succeeded on no node. So the report,
 //! problems, alerts and child jobs treat it like a rerun. A marked step is a round of its run.
 
+use std::slice;
 use std::sync::Arc;
 
 use super::turn::Turn;
@@ -23,7 +24,9 @@ impl State {
         if self.is_at_work(&job, time) {
             return Err(Reject::RunIsActive);
         }
-        if self.flows.is_amended(&it.job, it.read_at) {
+        if self.flows.is_amended(&it.job, it.read_at)
+            || self.has_changed_children(slice::from_ref(&it.job), [time], it.read_at)
+        {
             return Err(Reject::Changed);
         }
         self.spare(turn, &it.job, time);

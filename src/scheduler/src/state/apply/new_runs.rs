@@ -5,6 +5,7 @@
 //!   when the cluster's clock is set back, and no scheduled time that has run runs again then.
 //! - An execution's id is the log index of the entry that created it, and its number in that entry.
 
+use std::slice;
 use std::sync::Arc;
 
 use super::late_runs::Timeliness;
@@ -113,13 +114,14 @@ impl State {
             let is_rival =
                 |it: &Arc<Execution>| it.id.claim > read_at && Some(it.time()) == rest.request.time;
             let is_amended = self.flows.is_amended_at(&claim.job, rest.request.time, read_at);
-            // The plan does not spare a child that has begun since.
-            let has_rival_child = self.level >= Level::SPARED_CHILDREN && {
-                let after = self.with_descendants(std::iter::once(&claim.job));
-                let mut after = after.iter().filter_map(|it| self.job(it));
-                after.any(|job| self.open_of(job).any(|it| it.is_manual() && is_rival(it)))
-            };
-            if is_amended || has_rival_child || self.open_of(job).any(is_rival) {
+            if is_amended
+                || self.open_of(job).any(is_rival)
+                || self.has_changed_children(
+                    slice::from_ref(&claim.job),
+                    rest.request.time,
+                    read_at,
+                )
+            {
                 return Err(Reject::Changed);
             }
         }

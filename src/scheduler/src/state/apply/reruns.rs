@@ -38,7 +38,11 @@ impl State {
     ) -> Result<Applied, Reject> {
         // The client's role was checked for `jobs`.
         let is_whole = rerun.parts.iter().map(|(plan, _)| &plan.job).eq(&rerun.jobs);
-        if !is_whole || rerun.jobs.iter().any(|job| self.flows.is_amended(job, rerun.read_at)) {
+        let times = rerun.parts.iter().flat_map(|(plan, _)| plan.times.iter().copied());
+        if !is_whole
+            || rerun.jobs.iter().any(|job| self.flows.is_amended(job, rerun.read_at))
+            || self.has_changed_children(&rerun.jobs, times, rerun.read_at)
+        {
             return Err(Reject::Changed);
         }
         let id = turn.next_id();

@@ -3,12 +3,13 @@
 //! A plan lists the jobs that have done work for its time, and so do not follow it. The list goes
 //! from the planned run to its executions, and with their ends through the joins. A backfill plans
 //! no run for a time that needs all its work, so it has a list of its own for later changes.
+//! A change between a plan and its commit has no list to go to, so such a plan is rejected.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::turn::Turn;
-use crate::id::{ExecutionId, JobName};
+use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::model::backfill::Backfill;
 use crate::model::execution::Execution;
 use crate::model::job::JobSpec;
@@ -23,6 +24,33 @@ use crate::time::Wall;
 type SparedEdit<'a> = &'a dyn Fn(Wall, &mut Vec<JobName>);
 
 impl State {
+    /// Returns whether a plan for `times` of `jobs` no longer knows the jobs after them. Since the
+    /// entry `read_at`, one was saved, has lost its history, or has got a run or a mark for a time.
+    pub(super) fn has_changed_children(
+        &self,
+        jobs: &[JobName],
+        times: impl IntoIterator<Item = Wall>,
+        read_at: LogIndex,
+    ) -> bool {
+        if self.level < Level::SPARED_CHILDREN {
+            return false;
+        }
+        let later = self.with_descendants(jobs.iter().flat_map(|it| self.children_of(it)));
+        let times = BTreeSet::from_iter(times);
+        let is_amended = self.flows.amended_times().may_have_any(|it| times.contains(&it), read_at);
+        let has_begun = |it: &Arc<Execution>| {
+            (it.run().claim > read_at || (is_amended && is_later_round(it)))
+                && it.times().any(|time| times.contains(&time))
+        };
+        later.iter().filter_map(|it| self.job(it)).any(|job| {
+            let name = &job.spec.name;
+            job.revision.0 > read_at.0
+                || self.incidents.cleared.0.get(name).is_some_and(|it| it.0 > read_at)
+                || (is_amended && self.flows.is_amended(name, read_at))
+                || self.open_of(job).any(has_begun)
+        })
+    }
+
     /// Keeps a job from following the reruns for a time that are under way.
     pub(super) fn spare(&mut self, turn: &mut Turn, job: &JobName, marked: Wall) {
         let edit = |time: Wall, spared: &mut Vec<JobName>| {
@@ -42,6 +70,13 @@ impl State {
     pub(super) fn spare_started(&mut self, turn: &mut Turn, run: ExecutionId) {
         let Some(execution) = self.open_execution(run).cloned() else { return };
         let (job, started) = (&execution.job, execution.time());
+        // A round keeps the id of its run, which does not show a plan that the round is newer.
+        if self.level >= Level::SPARED_CHILDREN
+            && is_later_round(&execution)
+            && !self.catalog.parents_of(job).is_empty()
+        {
+            self.flows.amend_times(&execution, turn.index);
+        }
         if !self.is_rerun_before(job, started) {
             return;
         }
@@ -173,6 +208,10 @@ impl State {
             request.spared = spared;
         }
     }
+}
+
+fn is_later_round(execution: &Execution) -> bool {
+    execution.course.workflow.as_ref().is_some_and(|run| run.round > 1)
 }
 
 /// Returns the new list, if the edit changes it.

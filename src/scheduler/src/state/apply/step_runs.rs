@@ -9,6 +9,7 @@
 //! - The run of each open execution of a step is open, and in the same round.
 //! - Executions of steps change no counter, status or problem of their job. Only the run does.
 
+use std::slice;
 use std::sync::Arc;
 
 use super::turn::Turn;
@@ -193,6 +194,10 @@ impl State {
         if execution.course.request.as_ref().is_some_and(|it| it.spares_lost && it.caller.is_none())
             && let Some(job) = self.job(&execution.job)
             && (self.flows.is_amended(&execution.job, *read_at) || self.open_of(job).any(is_rival))
+        {
+            return Err(Reject::Changed);
+        }
+        if self.has_changed_children(slice::from_ref(&execution.job), [execution.time()], *read_at)
         {
             return Err(Reject::Changed);
         }

@@ -42,9 +42,14 @@ impl AmendedTimes {
 
     /// Returns whether an entry after `index` may have amended a time.
     pub(super) fn may_have(&self, time: Wall, index: LogIndex) -> bool {
+        self.may_have_any(|it| it == time, index)
+    }
+
+    /// Returns whether an entry after `index` may have amended one of the wanted times.
+    pub(crate) fn may_have_any(&self, is_wanted: impl Fn(Wall) -> bool, index: LogIndex) -> bool {
         self.is_empty()
             || self.unlisted > index
-            || self.times.iter().any(|it| it.0 == time && it.1 > index)
+            || self.times.iter().any(|it| it.1 > index && is_wanted(it.0))
     }
 }
 
