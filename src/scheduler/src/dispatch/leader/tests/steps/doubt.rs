@@ -6,10 +6,13 @@ use super::reruns::{HOUR, child, daily, night};
 use super::*;
 use crate::dispatch::missing_work::Terms;
 use crate::id::ClusterId;
+use crate::model::access::{Rank, Role};
 use crate::model::backfill::BackfillOptions;
 use crate::model::pause_scope::Scope;
+use crate::planning::report::{Options, Reporter};
 use crate::planning::reruns::result::LeftOut;
 use crate::state::command::Stamped;
+use crate::verdict::Verdict;
 
 impl Cluster {
     /// Continues from the present data, `later`. The processes that run still report.
@@ -21,6 +24,19 @@ impl Cluster {
         self.bench.pass(later);
         self.apply(Command::Found { cluster: ClusterId(8) });
         self.pass(MINUTE);
+    }
+
+    /// Returns what the report says about the night of a job.
+    fn reported(&self, job: &str) -> Verdict {
+        let (state, at) = (&self.bench.state, time(NIGHT));
+        let mut options = Options::new(at, at, state.default_zone(), Role::whole(Rank::Admin));
+        (options.jobs, options.details) = (vec![job.to_owned()], Some(Verdict::ALL.to_vec()));
+        let mut reporter = Reporter::new(state, options, self.bench.now.wall).unwrap();
+        while let Some((job, select)) = reporter.next_query() {
+            let page = self.store.page(&Query { job, open: Vec::new(), select }).unwrap();
+            reporter.read(page).unwrap();
+        }
+        reporter.finish().jobs.remove(0).times.unwrap()[0].verdict
     }
 
     fn mark_step(&mut self, step: &str, results: Value) {
@@ -350,6 +366,30 @@ fn join_after_a_repair_that_was_active_needs_consent() {
     cluster.command(cluster.mark_of("job").unwrap()).unwrap();
     assert_eq!(cluster.missing(|_| ()).total, 0);
     assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
+}
+
+#[test]
+fn report_has_a_skipped_join_as_unknown_after_a_repair_that_was_active() {
+    let [a, job] = ["a", "job"].map(|name| child(name, &["root"]));
+    let mut cluster = night(&[daily("root", 13), a, job, child("last", &["a", "job"])]);
+    cluster.succeed("root a");
+    cluster.fail("job");
+    cluster.repair("run --for", time(NIGHT), false).unwrap();
+    assert_eq!(cluster.reported("last"), Verdict::Skipped);
+    cluster.recover(HOUR);
+    assert_eq!(cluster.reported("last"), Verdict::Unknown);
+}
+
+#[test]
+fn report_has_a_failure_that_a_rerun_had_planned_as_unknown_until_it_runs_again() {
+    let mut cluster = with_planned_rerun(&[daily("job", 13)], |it| it.fail("job"));
+    assert_eq!(
+        ["first", "job"].map(|it| cluster.reported(it)),
+        [Verdict::MadeUp, Verdict::Unknown]
+    );
+    cluster.rerun(|it| it.includes_lost = true);
+    cluster.fail("job");
+    assert_eq!(cluster.reported("job"), Verdict::Failed);
 }
 
 #[test]
