@@ -299,6 +299,13 @@ impl Reporter {
         let first = first.map(|workflow| (&self.lifetimes.all[task.first], workflow));
         let sources = (&self.state, &self.lifetimes, &self.options);
         let mut verdicts = JobPeriod::new(sources, life, first, &records);
+        if task.child.is_none() && self.tasks.last().is_some_and(|next| next.first == at) {
+            self.workflow = Some(verdicts.to_workflow(&records));
+        }
+        // A plan needs the recorded verdicts, and asks for the consent itself.
+        if self.times.is_none() {
+            verdicts.doubt_unfinished();
+        }
         if self.options.selects(&life.spec)
             && (life.begins_by(self.options.to)
                 || !records.all.is_empty()
@@ -309,9 +316,6 @@ impl Reporter {
             if let (Some(all), Some(_)) = (&mut self.times, &life.job) {
                 times::collect(&mut verdicts, all, LINES_MAX)?;
             }
-        }
-        if task.child.is_none() && self.tasks.last().is_some_and(|next| next.first == at) {
-            self.workflow = Some(verdicts.into_workflow(&records));
         }
         Ok(())
     }

@@ -64,6 +64,8 @@ pub(super) fn wrong_report(
     };
     // After `job clear-history`, a cancelled time can be unknown. It still is no lost work.
     let is_cancelled = line.reason.contains("deleted a success; before it: cancelled");
+    // A plan goes by the record of a time that was to be rerun, which can also need `--skipped`.
+    let has_record = line.reason.contains("older data; before it:");
     let verdict = line.verdict;
     let says_not_run = matches!(verdict, Verdict::Missed | Verdict::Skipped | Verdict::Disabled);
     let why = if says_not_run && has_started == Some(true) {
@@ -72,6 +74,7 @@ pub(super) fn wrong_report(
         "no process has started for it"
     } else if matches!(verdict, Verdict::Unknown | Verdict::Lost)
         && !is_cancelled
+        && !has_record
         && !is_offered((state, store), (job, time))?
     {
         "rerun --lost does not offer it"

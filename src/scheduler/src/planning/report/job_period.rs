@@ -327,6 +327,30 @@ impl<'a> JobPeriod<'a> {
         }
     }
 
+    /// Marks the undone times that a lost cluster had still to run as unknown.
+    pub(super) fn doubt_unfinished(&mut self) {
+        use Verdict::{Cancelled, Failed, Missed, Skipped};
+        let (state, life) = (self.state, self.life);
+        let Some(job) = &life.job else { return };
+        for range in state.gaps_of(job).flat_map(|gap| gap.unfinished(&job.spec.name)) {
+            let (from, to) = range.into_inner();
+            let pieces = self.findings.pieces.range(..=to).rev().take_while(|it| it.1.last >= from);
+            let pieces = Vec::from_iter(pieces.map(|(first, it)| (*first, it.clone())));
+            for (first, Piece { last, count, finding }) in pieces {
+                let Finding { verdict, reason, .. } = &*finding;
+                let part = (first.max(from), last.min(to));
+                if matches!(verdict, Failed | Cancelled | Missed | Skipped)
+                    && state.may_have_run(job, &self.accounts.with_records(part.0, &Values::new()))
+                {
+                    let reason =
+                        format!("{MAY_HAVE_RUN}; before it: {}: {reason}", verdict.as_str());
+                    let count = if part == (first, last) { count } else { None };
+                    self.findings.set(part, count, Finding::new(Verdict::Unknown, reason));
+                }
+            }
+        }
+    }
+
     /// Returns the account of a time. `unrecorded` is what else is known of its regular run.
     pub(super) fn account(&self, time: Wall, unrecorded: Verdict) -> Account {
         if self.backfilled.contains(&time)
@@ -340,7 +364,7 @@ impl<'a> JobPeriod<'a> {
     }
 
     /// Returns what follows from these verdicts of a first job for the jobs after it.
-    pub(super) fn into_workflow(self, records: &Records) -> Workflow {
+    pub(super) fn to_workflow(&self, records: &Records) -> Workflow {
         let name = &self.life.spec.name;
         let (mut inherited, mut delayed) = (Vec::new(), BTreeMap::new());
         for (first, piece) in &self.findings.pieces {
