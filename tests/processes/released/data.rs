@@ -345,6 +345,22 @@ fn open_runs_of_versions_0_6_and_0_7_end_with_a_recovery_and_are_rerun_after_an_
     }
 }
 
+#[test]
+fn recovery_by_a_peers_file_warns_of_the_data_of_version_0_7() {
+    if old_binary().is_some() {
+        return;
+    }
+    let mut cluster = prepare();
+    let data = cluster.nodes[0].dir.join("data");
+    copy(&golden(RELEASE).join("s0"), &data);
+    let peers = json!([{ "id": "s0", "address": format!("{}:6868", cluster.addr_of(0)) }]);
+    fs::create_dir_all(data.join("raft")).expect("the directory is ours");
+    fs::write(data.join("raft/peers.json"), peers.to_string()).expect("the directory is ours");
+    cluster.spawn(0);
+    wait("the recovery", || cluster.log(0).contains("continues alone").then_some(()));
+    assert!(cluster.log(0).contains("WITHOUT --lost"), "{}", cluster.log(0));
+}
+
 /// Starts three servers on the data of a release, and checks that nothing is missing.
 fn go_on_with(release: &str) -> Cluster {
     let mut cluster = prepare();
