@@ -475,7 +475,15 @@ fn recover_by_peers_file_at(
     }
     let plan = RecoverPlan::with(&dir, Some(file), false)?;
     let (survey, cluster) = (plan.survey.clone(), plan.cluster);
+    let notes_doubt_in_part = plan.notes_doubt_in_part();
     let aside = plan.perform(dir)?;
+    if notes_doubt_in_part {
+        tracing::warn!(
+            "raft/peers.json: this data has the feature level of version 0.7.0. The remaining \
+             times of reruns and backfills, and the retries of active runs, may be done, but \
+             commands start them WITHOUT --lost: check that work before you run it again"
+        );
+    }
     Ok(Some((survey, cluster, aside)))
 }
 
