@@ -1,5 +1,7 @@
 //! Tests of changes of the cluster's clock and default time zone.
 
+mod dates;
+
 use super::*;
 use crate::dispatch::timing::first_after;
 use crate::model::calendars::Calendar;

@@ -1,0 +1,42 @@
+//! Tests of jumps of the clock that an outage could explain as well as a wrong date.
+
+use super::*;
+
+const REAL: i64 = 3 * YEAR;
+
+fn cluster() -> Bench {
+    let mut bench = Bench::default();
+    bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+    bench.at(REAL).put(cron("other"));
+    bench
+}
+
+fn restart(bench: &mut Bench, at: i64) {
+    let (Target { id, name }, boot) = (target("n1"), Boot(at.try_into().unwrap()));
+    bench.at(at).run(Command::Admit { name, id, boot, role: Role::Server });
+}
+
+fn has_run(bench: &Bench, due: i64) -> bool {
+    bench.job("a").served.until(secs(due)).is_some()
+}
+
+#[test]
+fn outage_is_no_return_to_a_date_that_the_clock_has_passed() {
+    let mut bench = cluster();
+    bench.set_clock(REAL - 2 * DAY);
+    let job = bench.at(REAL + 100 * DAY).put(cron("a"));
+    restart(&mut bench, REAL + 102 * DAY);
+    assert_eq!(*bench.job("a"), *job);
+}
+
+#[test]
+fn date_of_an_old_shutdown_does_not_undo_the_days_since() {
+    const LATER: i64 = REAL + 5 * DAY;
+    let mut bench = cluster();
+    restart(&mut bench, REAL + 3 * DAY);
+    bench.at(LATER).put(cron("a"));
+    assert!(bench.take(LATER + 10, run()));
+    bench.set_clock(REAL);
+    bench.set_clock(LATER + 15);
+    assert!(has_run(&bench, LATER + 10));
+}
