@@ -84,7 +84,16 @@ impl State {
         let present = dates.len() - 1;
         // A step back to a time of the present date does not show that this date is wrong.
         let is_within = to < from && since <= to + JUMP_MIN;
-        let reached = (0..=present).filter(|&it| !is_within && dates[it].left <= to + JUMP_MIN);
+        let can_return = |date: &LeftDate| {
+            if to < from {
+                // The time that has passed since cannot be undone.
+                !is_within && date.shown <= to + JUMP_MIN
+            } else {
+                // The times after a date that the clock has overtaken are still to run.
+                (from..=to + JUMP_MIN).contains(&date.left)
+            }
+        };
+        let reached = (0..=present).filter(|&it| can_return(&dates[it]));
         let nearest = reached.min_by_key(|&it| distance(dates[it].shown, to));
         let is_exact = nearest.is_some_and(|it| to <= dates[it].shown + JUMP_MIN);
         // Times before a date that the clock has just left cannot have passed in an outage.
