@@ -40,3 +40,17 @@ fn date_of_an_old_shutdown_does_not_undo_the_days_since() {
     bench.set_clock(LATER + 15);
     assert!(has_run(&bench, LATER + 10));
 }
+
+#[test]
+fn past_date_soon_after_an_outage_keeps_the_late_times() {
+    const LATER: i64 = REAL + 3 * DAY;
+    let mut bench = cluster();
+    restart(&mut bench, LATER);
+    bench.put(cron("a"));
+    let wait = Plan::Wait { last: secs(LATER + 10), count: 1, reason: String::new() };
+    assert!(bench.take(LATER + 10, wait) && bench.take(LATER + 20, run()));
+    bench.set_clock(100);
+    bench.set_clock(LATER + 25);
+    assert!(bench.job("a").cursor < secs(LATER + 10));
+    assert_eq!([10, 20].map(|due| has_run(&bench, LATER + due)), [false, true]);
+}
