@@ -109,7 +109,7 @@ impl State {
             if nearest.is_some() {
                 self.note_jump(from, to);
             } else {
-                self.go_to_past_date(turn, &mut dates, from, to);
+                self.go_to_past_date(turn, &dates, from, to);
             }
         }
         let ends = self.pause_ends();
@@ -174,7 +174,7 @@ impl State {
         let real = to.max(date.left).max(first.left);
         let last = dates[nearest..].iter().map(|it| it.left).max().filter(|last| real < *last);
         self.continue_jobs(turn, date, from, to, last);
-        if let Some(last) = last {
+        if last.is_some() {
             self.forget_future(turn, real, last);
         }
         for (before, wrong) in dates[nearest..].iter().zip(&dates[nearest + 1..]) {
@@ -184,7 +184,7 @@ impl State {
     }
 
     /// Goes on at `to` as if no time had passed. The last of the dates is the one at `from`.
-    fn go_to_past_date(&mut self, turn: &mut Turn, dates: &mut [LeftDate], from: Wall, to: Wall) {
+    fn go_to_past_date(&mut self, turn: &mut Turn, dates: &[LeftDate], from: Wall, to: Wall) {
         let Some(first) = dates.iter().find(|it| it.is_recent()) else { return };
         // A pause that has begun under another date keeps its remaining duration.
         self.move_pauses(to, |pause| {
@@ -194,13 +194,9 @@ impl State {
         self.move_notes(|at| moved(by_last_date(dates, at, from), from, to));
         // A date far before an old jump does not show that the jump was wrong.
         self.incidents.jump.take_if(|it| it.to + JUMP_MIN < from);
-        let Some(present) = dates.last_mut() else { return };
-        if from < to {
+        if let Some(present) = dates.last().filter(|_| from < to) {
             let date = LeftDate { left: to, shown: to, since: present.since, ..Default::default() };
             self.continue_jobs(turn, &date, from, to, None);
-        } else if self.incidents.jump.is_some() {
-            // Undoing a jump forgets what has run since, so nothing before `from` is due again.
-            present.jobs.values_mut().for_each(|(decided, _)| *decided = from.max(*decided));
         }
     }
 
@@ -214,6 +210,13 @@ impl State {
         to: Wall,
         last: Option<Wall>,
     ) {
+        // A period can reach to the next time of a schedule that has been replaced.
+        let shortened = |mut job: Job| {
+            if let Some(last) = last.filter(|_| date.index <= LogIndex(job.revision.0)) {
+                job.served.remove(moved(date.left, date.shown, to).max(date.left), last);
+            }
+            job
+        };
         for old in self.jobs().cloned().collect::<Vec<_>>() {
             let own = date.jobs.get(&old.spec.name).copied();
             let (decided, anchor) = own.unwrap_or((date.left, old.anchor));
@@ -227,12 +230,8 @@ impl State {
                 (is_behind && from < now).then(|| put_back(&old, true, from, now))
             } else if begin < old.cursor {
                 let job = Job { anchor: anchor.min(old.anchor), ..Job::clone(&old) };
-                let mut job = put_back(&job, false, from, begin);
-                if let Some(last) = last {
-                    // A period can reach to the next time of a schedule that has been replaced.
-                    if date.index <= LogIndex(job.revision.0) {
-                        job.served.remove(moved(date.left, date.shown, to).max(date.left), last);
-                    }
+                let mut job = shortened(put_back(&job, false, from, begin));
+                if last.is_some() {
                     forget_misses(&mut job, begin);
                     self.alerts.forget_future(&job.spec.name, begin);
                 }
@@ -240,8 +239,8 @@ impl State {
             } else {
                 // A later anchor could make an `@after` due again.
                 let has_run = is_saved && !self.done_single_times(&old).is_empty();
-                is_behind
-                    .then(|| put_forward(&old, begin, if has_run { old.anchor } else { anchor }))
+                let anchor = if has_run { old.anchor } else { anchor };
+                is_behind.then(|| shortened(put_forward(&old, begin, anchor)))
             };
             if let Some(job) = job {
                 self.store_job(turn, Arc::new(job));
@@ -301,14 +300,18 @@ impl State {
         if let Some(jump) = self.incidents.jump.as_ref().filter(|it| to + JUMP_MIN < it.to) {
             // If the clock is wrong now, the times that ran before the jump must not run again.
             let real = to.max(jump.from);
+            // While both ends of the jump are remembered, a return decides which times have run.
+            let is_open = matches!(&self.incidents.dates[..], [_, .., last] if last.left == from);
             self.reopen_pauses(to);
-            self.forget_future(turn, real, from);
+            self.forget_future(turn, real, (!is_open).then_some(from));
         }
     }
 
-    /// Forgets what was missed or done after `now`, and up to `last`.
-    fn forget_future(&mut self, turn: &mut Turn, now: Wall, last: Wall) {
-        self.incidents.past_times.forget_future(now, last);
+    /// Forgets what was missed after `now`, and what was done from then up to `last`.
+    fn forget_future(&mut self, turn: &mut Turn, now: Wall, last: Option<Wall>) {
+        if let Some(last) = last {
+            self.incidents.past_times.forget_future(now, last);
+        }
         for old in self.jobs().cloned().collect::<Vec<_>>() {
             let job = without_future(&old, now, last);
             if self.level >= Level::KEPT_PROBLEMS {
@@ -344,10 +347,12 @@ fn last_decided(job: &Job, now: Wall) -> Option<Wall> {
     job.late.first().map(|first| first - TICK).or(overdue)
 }
 
-/// Returns a job for which nothing after `now`, and up to `last`, is missed or done.
-fn without_future(job: &Job, now: Wall, last: Wall) -> Job {
+/// Returns a job for which nothing after `now` is missed, and nothing from then up to `last` done.
+fn without_future(job: &Job, now: Wall, last: Option<Wall>) -> Job {
     let mut job = job.clone();
-    job.served.remove(now, last);
+    if let Some(last) = last {
+        job.served.remove(now, last);
+    }
     job.status_time = job.status_time.min(now);
     job.last_success = job.last_success.min(Some(now));
     job.last_error = job.last_error.min(Some(now));
