@@ -54,3 +54,22 @@ fn past_date_soon_after_an_outage_keeps_the_late_times() {
     assert!(bench.job("a").cursor < secs(LATER + 10));
     assert_eq!([10, 20].map(|due| has_run(&bench, LATER + due)), [false, true]);
 }
+
+#[test]
+fn restart_that_counts_as_a_correction_is_reported_until_it_is_acknowledged() {
+    // The days of the shutdown and of the restart. The last case is a plain outage.
+    for (days, is_reported) in [([-30, -27], true), ([-30, 0], true), ([-28, -25], false)] {
+        let [from, to] = days.map(|it| REAL + it * DAY);
+        let mut bench = cluster();
+        bench.set_clock(REAL - 30 * DAY);
+        bench.at(from).put(cron("a"));
+        restart(&mut bench, to);
+        let snapshot = crate::codec::encode(&bench.state);
+        bench.state = crate::codec::decode("a state", &snapshot).unwrap();
+        assert_eq!(bench.state.passed_times(), is_reported.then_some((secs(from), secs(to))));
+        let mut it = Acknowledge::default();
+        (it.problem, it.note) = (State::TIMES_UNKNOWN.to_owned(), Some(String::new()));
+        bench.run(Command::Acknowledge(Box::new(it)));
+        assert_eq!(bench.state.passed_times(), None);
+    }
+}
