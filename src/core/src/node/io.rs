@@ -622,13 +622,15 @@ fn write_clock(f: &mut fmt::Formatter<'_>, from: Wall, to: Wall) -> fmt::Result 
         return write!(
             f,
             "forward by {} s, from {from} to {to}; runs that were due in between start late, or \
-             are missed if they are later than misfire-grace",
+             are missed if they are later than misfire-grace. If this ends a wrong date after a \
+             jump back by more than a day, the times between the two dates get no run or record",
             to.saturating_since(from).as_secs()
         );
     }
     write!(
         f,
-        "back by {} s, from {from} to {to}; scheduled times that already ran do not run again",
+        "back by {} s, from {from} to {to}; scheduled times that already ran do not run again, \
+         unless this undoes a jump forward or an outage of more than a day",
         from.saturating_since(to).as_secs()
     )
 }

@@ -141,6 +141,7 @@ struct Level12Fields {
     cleared: Vec<(JobName, (LogIndex, Wall))>,
     dates: Vec<Arc<LeftDate>>,
     corrections: Vec<Correction>,
+    passed: Option<(Wall, Wall)>,
 }
 
 impl Level12Fields {
@@ -152,6 +153,7 @@ impl Level12Fields {
             && self.cleared.is_empty()
             && self.dates.is_empty()
             && self.corrections.is_empty()
+            && self.passed.is_none()
     }
 }
 
@@ -208,6 +210,7 @@ impl Image {
                 cleared: entries(&state.incidents.cleared.0),
                 dates: state.incidents.dates.clone(),
                 corrections: state.incidents.corrections.clone(),
+                passed: state.incidents.passed,
             },
         }
     }
@@ -230,9 +233,10 @@ impl Image {
             cleared,
             dates,
             corrections,
+            passed,
         } = self.level_12;
         let past_times = PastTimes(past_times.into());
-        let mut incidents = Incidents { past_times, dates, corrections, ..self.incidents };
+        let mut incidents = Incidents { past_times, dates, corrections, passed, ..self.incidents };
         incidents.cleared = ClearedHistories(cleared.into());
         let mut state = State {
             applied: self.applied,

@@ -58,6 +58,10 @@ pub(super) struct Incidents {
     /// The last corrections of a wrong date, the oldest first; also among the fields of level 12.
     #[serde(skip)]
     pub(super) corrections: Vec<Correction>,
+    /// The period that restarts have passed as a wrong date, although it may have been an outage,
+    /// until that is acknowledged; also among the fields of level 12.
+    #[serde(skip)]
+    pub(super) passed: Option<(Wall, Wall)>,
 }
 
 impl Incidents {

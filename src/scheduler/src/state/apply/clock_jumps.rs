@@ -56,7 +56,11 @@ impl State {
     pub(super) fn note_start(&mut self, turn: &mut Turn, now: Wall) {
         let before = self.last_stamp;
         if before < now {
-            self.change_date(turn, before, now);
+            if self.change_date(turn, before, now) {
+                // The servers may really have been off for so long.
+                let (first, last) = self.incidents.passed.unwrap_or((before, now));
+                self.incidents.passed = Some((first.min(before), last.max(now)));
+            }
             if self.level >= Level::INCIDENTS && before + JUMP_MIN < now {
                 self.capacity.prolong_drains(before, now);
             }
@@ -73,10 +77,12 @@ impl State {
         self.incidents.jump = Some(Jump { from, to, pauses });
     }
 
-    /// Prepares jobs and pauses for a clock that is about to go from `from` to `to`.
-    pub(super) fn change_date(&mut self, turn: &mut Turn, from: Wall, to: Wall) {
+    /// Prepares jobs and pauses for a clock that is about to go from `from` to `to`. Returns whether
+    /// one of the two counts as a wrong date, so that the time between them has not passed.
+    pub(super) fn change_date(&mut self, turn: &mut Turn, from: Wall, to: Wall) -> bool {
         if self.level < Level::KEPT_TIMES || distance(from, to) <= JUMP_MIN {
-            return self.note_jump(from, to);
+            self.note_jump(from, to);
+            return false;
         }
         self.catalog.finish_pass(self.capacity.pauses());
         let since = self.incidents.dates.last().map_or(from, |it| it.since);
@@ -119,6 +125,7 @@ impl State {
         }
         let surplus = dates.len().saturating_sub(DATES_MAX);
         self.incidents.dates = dates.into_iter().skip(surplus).map(Arc::new).collect();
+        nearest != Some(present)
     }
 
     /// Returns the remembered dates with what has changed from `since` to `now`, and then the

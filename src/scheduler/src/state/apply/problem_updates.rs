@@ -69,7 +69,11 @@ impl State {
         };
         if it.jobs.is_empty() {
             self.alerts.change_notes(change);
-            self.incidents.unknown.take_if(|_| it.problem == Self::TIMES_UNKNOWN && new.is_some());
+            // The problem shows one period at a time, and only that one is acknowledged.
+            let is_accepted = it.problem == Self::TIMES_UNKNOWN && new.is_some();
+            if is_accepted && self.incidents.unknown.take().is_none() {
+                self.incidents.passed = None;
+            }
         }
         for job in &it.jobs {
             self.catalog.edit(job, |job| job.recent.edit(|it| change(&mut it.acknowledged)));

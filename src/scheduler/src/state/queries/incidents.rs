@@ -21,6 +21,13 @@ impl State {
         self.incidents.unknown
     }
 
+    /// Returns the period whose times did not run because a restart counted as the correction of a
+    /// wrong date, until [`Self::TIMES_UNKNOWN`] is acknowledged.
+    #[doc(hidden)]
+    pub fn passed_times(&self) -> Option<(Wall, Wall)> {
+        self.incidents.passed
+    }
+
     /// Returns when the newest whole backup of this cluster was saved.
     #[doc(hidden)]
     pub fn newest_backup(&self) -> Option<Wall> {

@@ -45,6 +45,20 @@ impl Found {
                      with `cronclave acknowledge times_unknown`"
                 ),
             );
+        } else if let Some((first, last)) = state.passed_times() {
+            let (from, to) = (Wall::from_secs(first.as_secs()), Wall::from_secs(last.as_secs()));
+            self.add(
+                (State::TIMES_UNKNOWN, Severity::Warning),
+                format!(
+                    "a restart has taken the clock from {from} to {to}. That counts as the end of \
+                     a wrong date, so times in between may have neither a run nor a record"
+                ),
+                format!(
+                    "if the servers were really off for so long, run what is missing with \
+                     `cronclave job backfill JOB --from {from} --to {to}`. In any case finish with \
+                     `cronclave acknowledge times_unknown`"
+                ),
+            );
         }
     }
 }
