@@ -77,8 +77,8 @@ impl State {
         self.incidents.jump = Some(Jump { from, to, pauses });
     }
 
-    /// Prepares jobs and pauses for a clock that is about to go from `from` to `to`. Returns whether
-    /// one of the two counts as a wrong date, so that the time between them has not passed.
+    /// Prepares jobs and pauses for a clock that is about to go from `from` to `to`. Returns
+    /// whether one of the two counts as a wrong date, so that the time between them has not passed.
     pub(super) fn change_date(&mut self, turn: &mut Turn, from: Wall, to: Wall) -> bool {
         if self.level < Level::KEPT_TIMES || distance(from, to) <= JUMP_MIN {
             self.note_jump(from, to);
