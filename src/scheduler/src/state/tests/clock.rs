@@ -363,6 +363,25 @@ fn missed_single_time_beside_another_has_run_only_after_a_run_for_it() {
 }
 
 #[test]
+fn single_time_in_doubt_counts_as_run() {
+    for (word, is_deleted) in [("@at", false), ("@after", false), ("@after", true)] {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
+        let window = if word == "@at" { "" } else { " <PT1H" };
+        let schedule = format!("{word} {}{window}", secs(10));
+        bench.at(1).put_timed(JobSpec { schedule, ..spec("a") });
+        bench.run(Command::Refound { cluster: ClusterId(8), fork: None });
+        let claim = bench.at(20).claim_of("a", Trigger::Schedule, run());
+        bench.claim_this(Claim { next: None, ..claim }).unwrap();
+        if is_deleted {
+            bench.run(Command::DeleteJob { name: name("a") });
+        }
+        assert_eq!(bench.at(30).put_timed(after_each(&[10])), None, "{word} {is_deleted}");
+        assert_eq!(bench.put_timed(after_each(&[11])), Some(secs(31)));
+    }
+}
+
+#[test]
 fn both_names_of_a_renamed_job_remember_their_after() {
     let mut bench = Bench::default();
     bench.run(Command::Raise { level: Level::KEPT_TIMES, by: "new".to_owned() });
