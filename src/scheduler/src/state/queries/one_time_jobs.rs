@@ -40,7 +40,8 @@ impl State {
         times.into_iter().map(|at| at - TICK).fold(stamp, Wall::min)
     }
 
-    /// Returns the times of a job's `@at` and `@after` for which it has run or is running.
+    /// Returns the times of a job's `@at` and `@after` for which it has run or is running, or
+    /// may have run before a recovery or a restore.
     pub(crate) fn done_single_times(&self, job: &Job) -> Vec<Wall> {
         let accounts = self.alerts.accounts().get(&job.spec.name);
         self.done_single_times_by(job, accounts.map(|it| &**it))
@@ -67,6 +68,7 @@ impl State {
             };
             has_ended || self.live_of(job).any(|it| counts(it.time()))
         };
+        let in_doubt_until = self.in_doubt_until(job).filter(|_| self.level >= Level::KEPT_TIMES);
         let rules = self.single_rules(&job.spec, &["@at", "@after"]).into_iter();
         let done = rules.filter(|(at, rule)| {
             // A run before the anchor was for another time. But below this level, nothing else
@@ -75,7 +77,9 @@ impl State {
                 true => Some(*at),
                 false => rule.next_after(*at - TICK, job.anchor),
             };
-            *at <= job.cursor && due.is_some_and(has_run)
+            due.is_some_and(|due| {
+                Some(due) <= in_doubt_until || (*at <= job.cursor && has_run(due))
+            })
         });
         done.map(|(at, _)| at).collect()
     }
