@@ -441,6 +441,23 @@ fn edit_does_not_run_a_job_with_after_again() {
 }
 
 #[test]
+fn missed_time_that_an_edit_has_made_due_later_needs_consent() {
+    for first in [format!("@after {NIGHT} <PT1H"), format!("@at {NIGHT}")] {
+        let mut cluster = Cluster::new(json!({ "schedule": first, "tags": { "dc": "1:1" } }));
+        cluster.pass(HOUR * 4);
+        assert_eq!(cluster.missing(|_| ()).total, 1);
+        cluster.edit_job("job", |it| it.schedule = format!("@after {NIGHT} <PT9H"));
+        assert_eq!(cluster.missing(|_| ()).total, 0, "the later run is still to come");
+        cluster.pass(MINUTE);
+        cluster.succeed("job");
+        cluster.edit_job("job", |it| it.schedule = "0 3 * * *".to_owned());
+        assert!(cluster.refusal(&Terms::new(false)).contains("--allow-repeats"));
+        assert_eq!(cluster.missing(|_| ()).total, 0);
+        assert_eq!(cluster.missing(|it| it.allows_repeats = true).total, 1);
+    }
+}
+
+#[test]
 fn old_steps_stay_confined_after_their_job_has_got_other_steps_and_more_rights() {
     let job = |is_confined: bool, command: &str| {
         let mut job = payer("job");
