@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::check::{Findings, Repetition, Start, lost_beside};
 use super::terms::Terms;
 use crate::dispatch::repeats::{self, RepeatError, Version};
+use crate::dispatch::timing::local_text;
 use crate::id::{JobName, NodeName};
 use crate::model::job::{Job, JobSpec};
 use crate::model::node_tags::node_count;
@@ -64,6 +65,13 @@ impl Work {
             None => work.add_nodes(state, job, time, terms),
         }
         work.check(state, job, time, terms);
+        if time.account.last_run().is_none()
+            && let Some(later) = state.replacement_of(job, time.account.time)
+        {
+            let later = local_text(state, &job.spec, later);
+            let reason = format!("the run for {later} takes its place, by the window of @after");
+            work.add_repeat(Repetition::of_run(reason), terms);
+        }
         let (request, declared) = (&mut work.rest.request, &job.spec.rules().params);
         if work.rest.round.is_none() {
             let mut params = time.account.params.clone();

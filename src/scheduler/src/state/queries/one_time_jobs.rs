@@ -84,6 +84,25 @@ impl State {
         done.map(|(at, _)| at).collect()
     }
 
+    /// Returns the later scheduled time that has taken the place of `time`, because the job was
+    /// saved within the window of an `@after` for the same work.
+    pub(crate) fn replacement_of(&self, job: &Job, time: Wall) -> Option<Wall> {
+        // Each time of an `@at` or `@after`, with the instant at which it is due.
+        let dues_of = |job: &Job| {
+            let rules = self.single_rules(&job.spec, &["@at", "@after"]).into_iter();
+            let due =
+                |(at, rule): (Wall, Schedule)| Some((at, rule.next_after(at - TICK, job.anchor)?));
+            Vec::from_iter(rules.filter_map(due))
+        };
+        let mut all = dues_of(job);
+        for former in job.recent.schedules.iter().filter(|it| it.schedule.contains('@')) {
+            let dues = dues_of(&job.with_schedule(former));
+            all.extend(dues.into_iter().filter(|(_, due)| *due <= former.until));
+        }
+        let later = all.iter().filter(|(at, due)| *due > time && all.contains(&(*at, time)));
+        later.map(|(_, due)| *due).max()
+    }
+
     /// Returns the times of those schedules of a job that begin with one of these `words`.
     pub(crate) fn single_times(&self, spec: &JobSpec, words: &[&str]) -> Vec<Wall> {
         self.single_rules(spec, words).into_iter().map(|(at, _)| at).collect()
