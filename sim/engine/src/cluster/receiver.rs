@@ -106,10 +106,12 @@ impl Sim {
         (host, life): (usize, u64),
         outgoing: &OutgoingMessage,
     ) {
+        // An attempt that had to be accepted ends no backoff if its result is lost with its sender.
+        let has_long_backoff = self.recorded_failures(outgoing) > Some(u32::from(STREAK_MAX));
         let queue = (outgoing.name.clone(), outgoing.recipient.clone());
         let streak = self.streaks.entry(queue).or_default();
         // Like all faults, those of receivers stop at the end of the plan.
-        let has_faults = *streak < STREAK_MAX && self.now < self.end;
+        let has_faults = *streak < STREAK_MAX && !has_long_backoff && self.now < self.end;
         *streak = if has_faults { *streak + 1 } else { 0 };
         let is_slow = has_faults && self.draws.mail.chance(self.options.slow_receivers * 10_000);
         let is_confirmed = !is_slow || self.draws.mail.chance(500_000);
@@ -139,6 +141,16 @@ impl Sim {
         }
         self.checkers.on_message(host, outgoing, (self.wall(), self.wall() + takes));
         self.after(takes, Event::Told { host, life, result: Box::new(result) });
+    }
+
+    /// Returns the failed attempts in a row that the log has for the queue of a message.
+    fn recorded_failures(&self, outgoing: &OutgoingMessage) -> Option<u32> {
+        let queue = self.checkers.committed_state().outlet(&outgoing.name)?;
+        let trouble = match &outgoing.recipient {
+            Some(recipient) => &queue.deferred.get(recipient)?.trouble,
+            None => queue.trouble.as_ref()?,
+        };
+        Some(trouble.tries)
     }
 
     fn call_webhook(
