@@ -419,7 +419,9 @@ impl Past {
                 "no step has run in it: use cronclave job run {job} --for {time}"
             ));
         }
-        let is_alone = has_steps && (insists || execution.outcome == Outcome::Succeeded);
+        let is_alone = has_steps && insists;
+        // A successful workflow can have work left: its steps with `may_fail`, and new steps.
+        let has_succeeded = has_steps && execution.outcome == Outcome::Succeeded;
         let open = state.open_of(job).filter(|it| !is_alone || it.group == run);
         let time = Accounts::since(
             run,
@@ -429,7 +431,11 @@ impl Past {
         let time = time
             .filter(|it| it.account.verdict() != Verdict::Pending)
             .ok_or(RepeatError::Active)?;
-        if !is_alone && time.account.verdict().is_success() {
+        let is_active = |it: &Arc<Execution>| it.outcome.is_open() && time.account.counts(it);
+        if has_succeeded && time.records.iter().any(is_active) {
+            return Err(RepeatError::Active);
+        }
+        if !is_alone && !has_succeeded && time.account.verdict().is_success() {
             return refuse("its work is done: to do it again, use cronclave job run --for");
         }
         if let Some(newer) = time.last_run().map(|it| it.id).filter(|it| has_steps && *it != run) {
@@ -451,7 +457,7 @@ impl Past {
         }
         // A time that was done before has run again on request, and so do its children.
         if !insists
-            && (is_alone
+            && (has_succeeded
                 || execution.is_for_now()
                 || (account.is_uniform() && !account.verdict().is_success()))
         {

@@ -306,6 +306,25 @@ fn rerun_of_a_tolerated_failure_leaves_its_night_on_time() {
 }
 
 #[test]
+fn tolerated_failure_is_not_rerun_after_a_later_run_for_its_time() {
+    for outcome in [Outcome::Succeeded, Outcome::Lost] {
+        let mut cluster = night(&[with_steps(json!([{ "name": "pay", "may_fail": true }]))]);
+        let (at, terms) = (time(NIGHT), Terms::new(false));
+        let refusal = |cluster: &Cluster| {
+            let past = cluster.past((at, at));
+            past.of_run(&past.pages[0].rows[0], &terms).err().map(|it| it.to_string())
+        };
+        cluster.fail("pay");
+        assert_eq!(refusal(&cluster), None);
+        let rest = cluster.past((at, at)).whole(at, &Values::new(), &terms).unwrap().rest;
+        cluster.ask_for(&json!({}), Some(Arc::new(rest)));
+        assert!(refusal(&cluster).unwrap().contains("has not ended"));
+        assert_eq!(cluster.finish(|_| outcome), ["pay"]);
+        assert!(refusal(&cluster).unwrap().contains("has taken its place"), "{outcome:?}");
+    }
+}
+
+#[test]
 fn new_times_of_a_recorded_day_do_not_repeat_its_work() {
     let mut job = with_steps(json!([{ "name": "pay" }, { "name": "mail" }]));
     let mut cluster = night(&[job.clone()]);
