@@ -107,6 +107,25 @@ fn steps_of_a_repair_that_has_waited_are_lost() {
 }
 
 #[test]
+fn tolerated_failure_is_lost_after_a_whole_run_that_has_waited() {
+    let mut job = daily("job", 13);
+    job["steps"] = json!([{ "name": "pay", "may_fail": true }]);
+    job["concurrency"] = json!("queue");
+    let mut cluster = night(&[job]);
+    let (at, terms) = (time(NIGHT), Terms::new(false));
+    cluster.fail("pay");
+    cluster.pass(HOUR * 24);
+    let rest = cluster.past((at, at)).whole(at, &Values::new(), &terms).unwrap().rest;
+    cluster.ask_for(&json!({}), Some(Arc::new(rest)));
+    cluster.recover(HOUR);
+    cluster.succeed("pay");
+    let past = cluster.past((at, at));
+    let first = past.pages[0].rows.iter().find(|it| it.time() == at).unwrap();
+    let refusal = past.of_run(first, &terms).unwrap().complete().unwrap_err().to_string();
+    assert!(refusal.contains("add --lost"), "{refusal}");
+}
+
+#[test]
 fn repair_without_steps_that_has_waited_is_lost() {
     let mut job = daily("job", 13);
     job["concurrency"] = json!("queue");
