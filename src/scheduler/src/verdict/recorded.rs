@@ -76,16 +76,14 @@ impl TimeRecords {
                     && is_called(it) == is_called(last)
             })
         });
-        !self.account.verdict().is_success()
-            && counted.chain(&self.doubted).any(|it| {
-                it.course.is_in_doubt
-                    && it.outcome == Outcome::Skipped
-                    && self.account.counts(it)
-                    && !self.has_consent(|run| {
-                        run.started_at >= it.finished_at
-                            && (run.caller().is_none() || is_called(it))
-                    })
-            })
+        counted.chain(&self.doubted).any(|it| {
+            it.course.is_in_doubt
+                && it.outcome == Outcome::Skipped
+                && self.account.counts(it)
+                && !self.has_consent(|run| {
+                    run.started_at >= it.finished_at && (run.caller().is_none() || is_called(it))
+                })
+        })
     }
 
     /// Returns whether runs after a recovery, which `is_later` selects, had the consent for all

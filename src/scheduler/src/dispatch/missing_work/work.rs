@@ -109,10 +109,11 @@ impl Work {
         };
         let Findings { mut lost, repeats } = Findings::of(time, start, &terms.from);
         // A whole run has the consent to repeat a success.
-        let may_be_done = terms.from != RepeatFrom::Start && time.account.may_lack_success();
-        if lost.is_empty()
-            && (may_be_done || state.may_have_run(job, time) || time.has_newer_run_in_doubt())
-        {
+        let is_whole = terms.from == RepeatFrom::Start;
+        let may_be_done = !is_whole && time.account.may_lack_success();
+        let has_rival =
+            !(is_whole && time.account.verdict().is_success()) && time.has_newer_run_in_doubt();
+        if lost.is_empty() && (may_be_done || has_rival || state.may_have_run(job, time)) {
             lost.extend(self.pieces.iter().map(|it| MissingPiece { lost: true, ..it.clone() }));
         }
         repeats.into_iter().for_each(|it| self.add_repeat(it, terms));
