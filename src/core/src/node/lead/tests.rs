@@ -16,8 +16,7 @@ use crate::jobs::definitions::Edit;
 use crate::node::peers::message::Refusal;
 use crate::node::request::{RequestError, Write};
 use crate::node::tests::config;
-use crate::state::command::ClusterRule;
-use crate::state::command::Stamped;
+use crate::state::command::{ClusterRule, Command, Stamped};
 use crate::state::command_result::Applied;
 use crate::state::parts::Part;
 
@@ -341,4 +340,16 @@ fn manual_run_waits_a_second_for_a_node_that_a_new_leader_has_to_ask() {
     bench.now = Now { mono: bench.now.mono + second, wall: bench.now.wall + second };
     write(&mut bench, 3, &run);
     assert!(matches!(bench.refusal(), Refusal::Failed(_)));
+}
+
+#[test]
+fn new_leader_follows_an_inherited_entry_that_sets_the_clock_back() {
+    let mut bench = Bench::start();
+    let (to, stamp) = (bench.now.wall, bench.now.wall + Duration::from_secs(20 * 86_400));
+    let commands = [Command::Found { cluster: ClusterId(7) }, Command::SetClock { to }];
+    for (index, command) in (4..).zip(commands) {
+        bench.state.apply(LogIndex(index), &Stamped { stamp, id: None, command, by: None });
+        bench.ask(Lead::run);
+        assert_eq!(bench.ask(Lead::cluster_now), Some(bench.state.last_stamp()));
+    }
 }
