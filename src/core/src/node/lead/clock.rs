@@ -50,6 +50,8 @@ pub(super) struct ClusterClock {
     samples: BTreeMap<NodeId, Sample>,
     running: Option<Running>,
     other: Option<Other>,
+    /// The last stamp in the log at the last reading.
+    floor: Wall,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -137,6 +139,10 @@ impl ClusterClock {
         voters: &[NodeId],
         floor: Wall,
     ) -> Option<Wall> {
+        // A new leader can apply a `SetClock` of an earlier term after its first reading.
+        if floor < std::mem::replace(&mut self.floor, floor) {
+            self.stop();
+        }
         let median = self.median(now, me, voters);
         let mut running = match (self.running, median) {
             (None, None) => return None,
