@@ -7,7 +7,7 @@ use cronclave_scheduler::state::NODE_COUNT_MAX;
 
 use super::*;
 use crate::collections::string_map::StringMap;
-use crate::id::{Boot, LogIndex, NodeId, Revision, Term};
+use crate::id::{Boot, ClusterId, LogIndex, NodeId, Revision, Term};
 use crate::jobs::execution::{Outcome, RunResult, Target, Trigger};
 use crate::jobs::json::parse_job;
 use crate::jobs::notifications::{Notify, Occasion};
@@ -15,6 +15,7 @@ use crate::jobs::pause_scope::Scope;
 use crate::jobs::secrets::Secret;
 use crate::membership::roster::MEMBERS_MAX;
 use crate::node::request::{Division, Observed};
+use crate::state::acknowledgements::Acknowledge;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{ClusterRule, Command, Role, Stamped, Timing};
 use crate::state::delivery::{DeliveryResult, RecipientError, SentMessage};
@@ -440,4 +441,32 @@ fn server_with_a_full_disk_needs_no_start() {
     let found = found(&status, &[full], &State::default());
     assert_eq!(names_of(&found), ["server_missing", "disk_full"]);
     assert_eq!(found[0].remedy, Ailment::DiskFull.remedy());
+}
+
+const DAY: i64 = 86_400;
+
+/// Returns commands that set the clock back by 30 days, and restart the server three days later.
+fn outage_in_the_past() -> Vec<(i64, Command)> {
+    let (name, to) = (NodeName::new("s1").unwrap(), Wall::from_secs(NOW.as_secs() - 30 * DAY));
+    let admit = Command::Admit { name, id: NodeId(1), boot: Boot(1), role: Role::Server };
+    vec![(10, Command::SetClock { to }), (27 * DAY, admit)]
+}
+
+fn unknown_times(state: &State) -> Vec<Problem> {
+    let all = found(&status(&["s1"]), &[], state);
+    all.into_iter().filter(|it| it.name == State::TIMES_UNKNOWN).collect()
+}
+
+#[test]
+fn acknowledgement_ends_both_kinds_of_unknown_times_and_covers_no_later_ones() {
+    let refound = Command::Refound { cluster: ClusterId(8), fork: None };
+    let mut commands = vec![(30, by_hand(1, on_agent())), (20, refound)];
+    commands.extend(outage_in_the_past());
+    assert_eq!(unknown_times(&state(commands.clone())).len(), 2);
+    let mut it = Acknowledge::default();
+    (it.problem, it.note) = (State::TIMES_UNKNOWN.to_owned(), Some("seen".to_owned()));
+    commands.push((27 * DAY, Command::Acknowledge(Box::new(it))));
+    let state = state(commands);
+    assert_eq!(unknown_times(&state), []);
+    assert!(state.acknowledgement(None, State::TIMES_UNKNOWN, state.last_stamp()).is_none());
 }
