@@ -3,6 +3,7 @@
 use clap::Args;
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
+use cronclave_scheduler::state::State;
 use reqwest::Method;
 use serde_json::json;
 
@@ -44,6 +45,9 @@ pub(crate) fn run(args: &AcknowledgeArgs) -> Result<(), ExitError> {
         };
         match delete {
             true => format!("problem {problem} of {owner} is no longer acknowledged\n"),
+            false if problem == State::TIMES_UNKNOWN => {
+                format!("problem {problem} of {owner} is acknowledged, and has ended\n")
+            }
             false => format!("problem {problem} of {owner} is acknowledged for a day{end}\n"),
         }
     });

@@ -69,10 +69,8 @@ impl State {
         };
         if it.jobs.is_empty() {
             self.alerts.change_notes(change);
-            // The problem shows one period at a time, and only that one is acknowledged.
-            let is_accepted = it.problem == Self::TIMES_UNKNOWN && new.is_some();
-            if is_accepted && self.incidents.unknown.take().is_none() {
-                self.incidents.passed = None;
+            if it.problem == Self::TIMES_UNKNOWN && new.is_some() {
+                (self.incidents.unknown, self.incidents.passed) = (None, None);
             }
         }
         for job in &it.jobs {

@@ -28,6 +28,8 @@ impl State {
     ) -> Option<&Arc<Acknowledgement>> {
         let all = match job {
             Some(job) => &self.job(job)?.recent.acknowledged,
+            // Its acknowledgement ends this problem, so one that exists is new.
+            None if problem == Self::TIMES_UNKNOWN => return None,
             None => self.alerts.acknowledged(),
         };
         all.iter().find(|it| it.problem == problem && now < it.at + ACKNOWLEDGED_FOR)

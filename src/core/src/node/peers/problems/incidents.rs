@@ -45,7 +45,8 @@ impl Found {
                      with `cronclave acknowledge times_unknown`"
                 ),
             );
-        } else if let Some((first, last)) = state.passed_times() {
+        }
+        if let Some((first, last)) = state.passed_times() {
             let (from, to) = (Wall::from_secs(first.as_secs()), Wall::from_secs(last.as_secs()));
             self.add(
                 (State::TIMES_UNKNOWN, Severity::Warning),
