@@ -470,3 +470,9 @@ fn acknowledgement_ends_both_kinds_of_unknown_times_and_covers_no_later_ones() {
     assert_eq!(unknown_times(&state), []);
     assert!(state.acknowledgement(None, State::TIMES_UNKNOWN, state.last_stamp()).is_none());
 }
+
+#[test]
+fn backfill_for_the_times_that_a_restart_has_passed_includes_child_jobs() {
+    let [problem] = unknown_times(&state(outage_in_the_past())).try_into().unwrap();
+    assert!(problem.remedy.contains(" --children`"), "{problem}");
+}
