@@ -56,8 +56,8 @@ impl Found {
                 ),
                 format!(
                     "if the servers were really off for so long, run what is missing with \
-                     `cronclave job backfill JOB --from {from} --to {to}`. In any case finish with \
-                     `cronclave acknowledge times_unknown`"
+                     `cronclave job backfill JOB --from {from} --to {to} --children`. In any case \
+                     finish with `cronclave acknowledge times_unknown`"
                 ),
             );
         }
