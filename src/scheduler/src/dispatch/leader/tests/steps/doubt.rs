@@ -10,8 +10,10 @@ use crate::model::access::{Rank, Role};
 use crate::model::backfill::BackfillOptions;
 use crate::model::pause_scope::Scope;
 use crate::planning::report::{Options, Reporter};
+use crate::planning::reruns::Selection;
 use crate::planning::reruns::result::LeftOut;
 use crate::state::command::Stamped;
+use crate::state::run_command::BackfillChange;
 use crate::verdict::Verdict;
 
 impl Cluster {
@@ -28,7 +30,11 @@ impl Cluster {
 
     /// Returns what the report says about the night of a job.
     fn reported(&self, job: &str) -> Verdict {
-        let (state, at) = (&self.bench.state, time(NIGHT));
+        self.reported_at(job, time(NIGHT))
+    }
+
+    fn reported_at(&self, job: &str, at: Wall) -> Verdict {
+        let state = &self.bench.state;
         let mut options = Options::new(at, at, state.default_zone(), Role::whole(Rank::Admin));
         (options.jobs, options.details) = (vec![job.to_owned()], Some(Verdict::ALL.to_vec()));
         let mut reporter = Reporter::new(state, options, self.bench.now.wall).unwrap();
@@ -457,4 +463,57 @@ fn partly_finished_child_in_doubt_follows_a_whole_run_only_after_consent() {
     cluster.rerun(|it| it.includes_lost = true);
     cluster.succeed("two");
     whole(&cluster).unwrap();
+}
+
+#[test]
+fn report_has_a_failure_whose_rerun_is_lost_as_unknown_until_it_runs_again() {
+    let mut cluster = night(&[daily("job", 13)]);
+    cluster.fail("job");
+    cluster.rerun(|_| ());
+    cluster.recover(HOUR);
+    cluster.end("job", RunResult::new(Outcome::Lost, String::new()));
+    assert_eq!(cluster.reported("job"), Verdict::Unknown);
+    cluster.rerun(|it| it.includes_lost = true);
+    cluster.fail("job");
+    assert_eq!(cluster.reported("job"), Verdict::Failed);
+}
+
+/// Returns a recovered cluster whose data ends in the first of three nights of a backfill, before
+/// the creation of its jobs, and the other two nights. The first one succeeds.
+fn with_early_backfill() -> (Cluster, [Wall; 2]) {
+    let (from, to) = (time("2026-12-01T13:00:00Z"), time("2026-12-03T13:00:00Z"));
+    let mut cluster = night(&[daily("job", 13), child("next", &["job"])]);
+    cluster.succeed("job next");
+    let options = changed!(BackfillOptions::default(), from = from, to = to, has_children = true);
+    let plan = cluster.past((from, to)).backfill(options, None, cluster.bench.now.wall).unwrap();
+    cluster.command(RunCommand::Backfill(plan.runs)).unwrap();
+    cluster.recover(HOUR);
+    cluster.succeed("job");
+    (cluster, [from + HOUR * 24, to])
+}
+
+#[test]
+fn unknown_times_include_the_rest_of_a_backfill() {
+    let (cluster, [second, third]) = with_early_backfill();
+    let (first, last) = cluster.bench.state.unknown_times().unwrap();
+    assert!(first <= second && last == third, "{first} to {last}");
+}
+
+#[test]
+fn rest_of_a_backfill_before_the_creation_of_its_job_is_reported_and_offered() {
+    let (mut cluster, [second, third]) = with_early_backfill();
+    assert_eq!(["job", "next"].map(|it| cluster.reported_at(it, third)), [Verdict::Unknown; 2]);
+    let id = cluster.bench.state.backfill_of(&job_name("job")).unwrap().id;
+    let cancel = RunCommand::ChangeBackfill(job_name("job"), id, BackfillChange::Cancel);
+    cluster.command(cancel).unwrap();
+    let plan = |includes_lost| {
+        let mut selection = Selection::new(second, third);
+        selection.includes_lost = includes_lost;
+        cluster.planner(selection).finish()
+    };
+    let (without, with) = (plan(false), plan(true));
+    assert_eq!((without.total, with.total), (0, 4));
+    cluster.command(RunCommand::Rerun(with.command)).unwrap();
+    cluster.finish(|_| Outcome::Succeeded);
+    assert_eq!(["job", "next"].map(|it| cluster.reported_at(it, third)), [Verdict::MadeUp; 2]);
 }
