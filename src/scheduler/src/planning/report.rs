@@ -306,8 +306,10 @@ impl Reporter {
         if self.times.is_none() {
             verdicts.doubt_unfinished();
         }
+        let period = (self.options.from, self.options.to);
         if self.options.selects(&life.spec)
             && (life.begins_by(self.options.to)
+                || life.job.iter().any(|it| !self.state.lost_backfills(it, period).is_empty())
                 || !records.all.is_empty()
                 || !verdicts.gaps.is_empty())
         {

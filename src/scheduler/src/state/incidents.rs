@@ -65,6 +65,11 @@ pub(super) struct Incidents {
 }
 
 impl Incidents {
+    pub(super) fn add_unknown(&mut self, period: (Wall, Wall)) {
+        let (first, last) = self.unknown.unwrap_or(period);
+        self.unknown = Some((first.min(period.0), last.max(period.1)));
+    }
+
     pub(super) fn add_correction(&mut self, correction: Correction) {
         let now = correction.to.max(correction.left);
         self.cleared.move_times(|index, at| {
@@ -176,8 +181,9 @@ pub(crate) struct Gap {
     /// After a restore, the period of the times that were open at the backup. Empty below level 12.
     #[serde(default, rename = "planned@2")]
     pub(super) planned: BTreeMap<JobName, (Wall, Wall)>,
-    /// The times for which each child job had still to follow a run that was open or lost. Empty
-    /// after a restore, and below level 12.
+    /// The times for which each child job had still to follow a run that was open or lost. For
+    /// a root job, the remaining times of its backfill, which its own schedule may never have had.
+    /// Empty after a restore, and below level 12.
     #[serde(default, rename = "followers@2")]
     pub(super) followers: Arc<BTreeMap<JobName, BTreeSet<Wall>>>,
 }
@@ -190,13 +196,22 @@ impl Gap {
 
     /// Returns the times that the lost cluster of a recovery had still to run for a job.
     pub(crate) fn unfinished(&self, job: &JobName) -> impl Iterator<Item = RangeInclusive<Wall>> {
-        let planned = self.planned.get(job).filter(|_| !self.is_restore()).map(|it| it.0..=it.1);
         let following = self.followers.get(job).into_iter().flatten();
-        planned.into_iter().chain(following.map(|it| *it..=*it))
+        let others = following.filter(move |it| !self.is_planned(job, **it));
+        self.planned_period(job).into_iter().chain(others.map(|it| *it..=*it))
     }
 
     /// Returns whether `time` is one of those times.
     pub(super) fn is_unfinished(&self, job: &JobName, time: Wall) -> bool {
-        self.unfinished(job).any(|it| it.contains(&time))
+        self.is_planned(job, time) || self.followers.get(job).is_some_and(|it| it.contains(&time))
+    }
+
+    /// Returns whether `time` lies in the period that a backfill or a rerun had still to run.
+    pub(super) fn is_planned(&self, job: &JobName, time: Wall) -> bool {
+        self.planned_period(job).is_some_and(|it| it.contains(&time))
+    }
+
+    fn planned_period(&self, job: &JobName) -> Option<RangeInclusive<Wall>> {
+        self.planned.get(job).filter(|_| !self.is_restore()).map(|it| it.0..=it.1)
     }
 }

@@ -86,6 +86,22 @@ impl TimeRecords {
         })
     }
 
+    /// Returns whether a recovery has left a rerun without a result, and no later run has had the
+    /// consent for that.
+    pub(crate) fn has_rerun_in_doubt(&self) -> bool {
+        self.records.iter().any(|it| {
+            it.course.is_in_doubt
+                && it.is_rerun()
+                && matches!(it.outcome, Outcome::Lost | Outcome::Skipped)
+                && self.account.counts(it)
+                && !self.has_consent(|run| {
+                    run.started_at >= it.finished_at
+                        && !run.course.is_in_doubt
+                        && run.caller().is_none()
+                })
+        })
+    }
+
     /// Returns whether runs after a recovery, which `is_later` selects, had the consent for all
     /// missing work. Only reruns are checked for it, and the mark of a step needs none.
     pub(crate) fn has_consent(&self, is_later: impl Fn(&Execution) -> bool) -> bool {

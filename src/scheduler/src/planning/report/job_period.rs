@@ -105,6 +105,7 @@ impl<'a> JobPeriod<'a> {
                 verdicts.findings.set(part, count.filter(|_| part == *range), finding.clone());
             }
         }
+        verdicts.add_lost_backfills();
         verdicts.add_regular_runs(workflow);
         verdicts.add_reruns();
         if let Some(from) = scan.reruns_from {
@@ -265,6 +266,19 @@ impl<'a> JobPeriod<'a> {
         }
     }
 
+    /// Adds the times that only a backfill of a lost cluster may have run, such as those before
+    /// the job's creation.
+    fn add_lost_backfills(&mut self) {
+        let Some(job) = &self.life.job else { return };
+        for time in self.state.lost_backfills(job, self.period()) {
+            let verdict = self.findings.at(time).map(|it| it.finding.verdict);
+            if verdict == Some(Verdict::Disabled) || !self.timetable.has(time) {
+                let finding = Finding::new(Verdict::Unknown, MAY_HAVE_RUN);
+                self.findings.set((time, time), Some(1), finding);
+            }
+        }
+    }
+
     /// Adds the verdicts of the regular runs that have records.
     fn add_regular_runs(&mut self, workflow: Option<&Workflow>) {
         for run in self.accounts.runs.iter().filter(|run| run.results.is_regular) {
@@ -327,12 +341,18 @@ impl<'a> JobPeriod<'a> {
         }
     }
 
-    /// Marks the undone times that a lost cluster had still to run as unknown.
+    /// Marks the undone times that a lost cluster had still to run, or was running again, as
+    /// unknown.
     pub(super) fn doubt_unfinished(&mut self) {
         use Verdict::{Cancelled, Failed, Missed, Skipped};
         let (state, life) = (self.state, self.life);
         let Some(job) = &life.job else { return };
-        for range in state.gaps_of(job).flat_map(|gap| gap.unfinished(&job.spec.name)) {
+        let records = |time: Wall| self.accounts.with_records(time, &Values::new());
+        let is_active =
+            |time: &Wall| !state.gaps().is_empty() && records(*time).has_rerun_in_doubt();
+        let active = BTreeSet::from_iter(self.accounts.rerun_times().filter(is_active));
+        let unfinished = state.gaps_of(job).flat_map(|gap| gap.unfinished(&job.spec.name));
+        for range in unfinished.chain(active.iter().map(|it| *it..=*it)) {
             let (from, to) = range.into_inner();
             let pieces = self.findings.pieces.range(..=to).rev().take_while(|it| it.1.last >= from);
             let pieces = Vec::from_iter(pieces.map(|(first, it)| (*first, it.clone())));
@@ -340,7 +360,8 @@ impl<'a> JobPeriod<'a> {
                 let Finding { verdict, reason, .. } = &*finding;
                 let part = (first.max(from), last.min(to));
                 if matches!(verdict, Failed | Cancelled | Missed | Skipped)
-                    && state.may_have_run(job, &self.accounts.with_records(part.0, &Values::new()))
+                    && ((from == to && active.contains(&from))
+                        || state.may_have_run(job, &records(part.0)))
                 {
                     let reason =
                         format!("{MAY_HAVE_RUN}; before it: {}: {reason}", verdict.as_str());

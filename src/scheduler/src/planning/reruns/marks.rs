@@ -106,6 +106,8 @@ impl Decision {
         };
         let mut request = RunRequest::new(account.params.clone(), Values::new());
         request.time = Some(account.time);
+        request.is_by_present_schedule =
+            times.at(name, account.time).is_some_and(|it| times.is_of_lost_backfill(it));
         self.into_command((state, job), request, is_decided)
     }
 

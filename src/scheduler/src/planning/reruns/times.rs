@@ -197,8 +197,16 @@ impl Times {
             time.records.iter().any(|it| it.course.is_in_doubt && it.outcome == Outcome::Skipped)
         } else {
             has_record(time)
+                || self.is_of_lost_backfill(time)
                 || self.state.job(job).is_some_and(|it| is_in_range(it) || awaits_record(it))
         }
+    }
+
+    /// Returns whether a backfill of a lost cluster had still to run a time without a regular run.
+    pub(super) fn is_of_lost_backfill(&self, time: &ScheduledTime) -> bool {
+        let (at, job) = (time.account.time, self.state.job(&time.job));
+        !time.account.has_regular_run()
+            && job.is_some_and(|it| !self.state.lost_backfills(it, (at, at)).is_empty())
     }
 
     /// Returns whether this cluster has decided not to start a time.

@@ -19,6 +19,7 @@ use crate::model::backfill::{Backfill, BackfillStatus};
 use crate::model::execution::{Absence, Execution, Outcome, RunResult};
 use crate::model::job::Job;
 use crate::model::predecessors::PREDECESSORS_MAX;
+use crate::model::run_values::Values;
 use crate::model::served_times::Served;
 use crate::state::State;
 use crate::state::flows::joins::{Ending, Join};
@@ -42,9 +43,13 @@ impl State {
         // The entries that the recovery itself has written have no time.
         let ended = self.incidents.recovery.take_if(|_| stamp != Wall::default());
         let Some((from, index)) = ended else { return };
-        let (jobs, planned) = (LogIndex::default()..=index, self.stop_backfills(turn));
-        let followers = Arc::new(self.coming_followers());
-        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned, followers });
+        let (jobs, followers) = (LogIndex::default()..=index, Arc::new(self.coming_followers()));
+        let mut gap = Gap { from, until: turn.stamp, jobs, planned: BTreeMap::new(), followers };
+        self.stop_backfills(turn, &mut gap);
+        for job in gap.planned.keys().chain(gap.followers.keys()) {
+            gap.unfinished(job).for_each(|it| self.incidents.add_unknown(it.into_inner()));
+        }
+        self.add_gap(turn, gap);
         self.await_all_leases(turn);
         self.doubt_lost();
         if self.level >= Level::RECORDED_WORK {
@@ -158,13 +163,12 @@ impl State {
         gaps.drain(..gaps.len().saturating_sub(most));
     }
 
-    /// Stops the backfills, and returns the period of the times that each job had still to run.
-    fn stop_backfills(&mut self, turn: &mut Turn) -> BTreeMap<JobName, (Wall, Wall)> {
-        let mut planned = BTreeMap::new();
+    /// Stops the backfills, and adds the times that each job had still to run to `gap`.
+    fn stop_backfills(&mut self, turn: &mut Turn, gap: &mut Gap) {
         let running = self.backfills().filter(|it| it.status == BackfillStatus::Running);
         for mut backfill in running.map(|it| Backfill::clone(it)).collect::<Vec<_>>() {
             if self.level >= Level::RECORDED_WORK {
-                self.add_planned(&backfill, &mut planned);
+                self.add_planned(&backfill, gap);
                 // That consent was not given for this loss.
                 backfill.plan.options.includes_lost = false;
             }
@@ -172,18 +176,22 @@ impl State {
             turn.backfills_to_advance.insert(backfill.plan.job.clone());
             self.flows.store_backfill(Arc::new(backfill));
         }
-        planned
     }
 
-    fn add_planned(&self, backfill: &Backfill, planned: &mut BTreeMap<JobName, (Wall, Wall)>) {
+    fn add_planned(&self, backfill: &Backfill, gap: &mut Gap) {
         let (times, job) = (backfill.remaining(), &backfill.plan.job);
         let Some((&first, &last)) = times.iter().min().zip(times.iter().max()) else { return };
         let has_children = backfill.plan.options.has_children || backfill.rerun.is_some();
         for name in self.with_descendants([job].into_iter()) {
             if has_children || name == *job {
-                let own = planned.entry(name).or_insert((first, last));
+                let own = gap.planned.entry(name).or_insert((first, last));
                 *own = (own.0.min(first), own.1.max(last));
             }
+        }
+        // A rerun of a time without a record has the default parameters.
+        let defaults = self.job(job).map(|it| it.spec.rules().params.with_defaults(Values::new()));
+        if backfill.rerun.is_none() && defaults.as_ref() == Some(&backfill.plan.options.params) {
+            Arc::make_mut(&mut gap.followers).entry(job.clone()).or_default().extend(times);
         }
     }
 
@@ -248,8 +256,7 @@ impl State {
             {
                 let own =
                     (execution.time(), execution.span.map_or(execution.time(), |span| span.last));
-                let (first, last) = self.incidents.unknown.unwrap_or(own);
-                self.incidents.unknown = Some((first.min(own.0), last.max(own.1)));
+                self.incidents.add_unknown(own);
             }
         }
     }

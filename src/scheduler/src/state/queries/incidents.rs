@@ -1,5 +1,7 @@
 //! Gaps, lost servers, and the newest backup.
 
+use std::collections::BTreeSet;
+
 use crate::id::JobName;
 use crate::model::execution::Execution;
 use crate::model::job::Job;
@@ -91,6 +93,20 @@ impl State {
     /// Returns whether a time lies in a gap of this job.
     pub(crate) fn is_in_gap(&self, job: &Job, time: Wall) -> bool {
         self.gaps_of(job).any(|gap| (gap.from..=gap.until).contains(&time))
+    }
+
+    /// Returns the times in a period that a backfill of a lost cluster had still to run for a job,
+    /// or for its only root job and then for it.
+    pub(crate) fn lost_backfills(&self, job: &Job, (from, to): (Wall, Wall)) -> BTreeSet<Wall> {
+        let (name, mut times) = (&job.spec.name, BTreeSet::<Wall>::new());
+        for gap in self.gaps_of(job).filter(|it| from <= to && it.planned.contains_key(name)) {
+            if let [root] = &*self.firsts_of(name)
+                && let Some(all) = gap.followers.get(root)
+            {
+                times.extend(all.range(from..=to).filter(|it| gap.is_planned(name, **it)));
+            }
+        }
+        times
     }
 
     /// Returns whether a lost cluster may have done work for a time that its records do not show.
