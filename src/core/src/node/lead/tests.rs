@@ -330,7 +330,7 @@ fn manual_run_waits_a_second_for_a_node_that_a_new_leader_has_to_ask() {
     }
     let execution = bench.state.open().next().unwrap().id;
     let result = lost("its node did not answer for 60 s");
-    let command = crate::state::command::Command::Finished { execution, result };
+    let command = Command::Finished { execution, result };
     bench.index.0 += 1;
     bench.state.apply(bench.index, &Stamped { stamp: bench.now.wall, id: None, command, by: None });
     bench.ask(Lead::run);
