@@ -178,8 +178,14 @@ impl Twins {
 
     fn try_job(&mut self, judge: &mut Judge, spec: &JobSpec, seed: u64) {
         let trial = Trial::new(spec, seed);
-        let Bench { facts: plain, given_up, is_paused_at_claim, stuck_at, .. } =
-            trial.run(Form::Plain);
+        let Bench {
+            facts: plain,
+            given_up,
+            is_paused_at_claim,
+            is_cancelled_at_start,
+            stuck_at,
+            ..
+        } = trial.run(Form::Plain);
         if let Some(at) = stuck_at {
             let text = || format!("after {at:?}, the leader writes entries without end: {trial}");
             self.same_job.check(judge, false, text);
@@ -189,7 +195,7 @@ impl Twins {
             format!("{given_up:?} run out of node_wait while all nodes are there: {trial}")
         });
         for form in [Form::Workflow, Form::InTeam, Form::SpareLimits] {
-            if form == Form::Workflow && is_paused_at_claim {
+            if form == Form::Workflow && (is_paused_at_claim || is_cancelled_at_start) {
                 continue;
             }
             let is_limit = form == Form::SpareLimits;

@@ -207,6 +207,9 @@ pub(super) struct Bench {
     /// Whether a new run has ended an earlier one, whose failure has paused the job. A plain job
     /// has begun by then, and a workflow has not.
     pub(super) is_paused_at_claim: bool,
+    /// Whether a run was cancelled in the moment of its first start. A workflow needs one entry
+    /// more to start, so it has no process to announce or to wait for.
+    pub(super) is_cancelled_at_start: bool,
     /// The moment at which the leader wrote entries without end. The trial stops there.
     pub(super) stuck_at: Option<Duration>,
     /// The end of the last period in which a node or the leader was missing.
@@ -387,10 +390,7 @@ impl Bench {
             });
         }
         for (node, execution, _) in step.cancels.drain(..) {
-            // If a start and its cancel fall into one moment, the order of two entries decides.
-            if let Some(fact) = self.start_of(execution, node) {
-                self.facts.remove(&(self.now, fact));
-            }
+            self.forget_start_of_now(execution, node);
             self.processes.insert(execution, (node, self.now + TICK, Outcome::Failed));
         }
         for command in take_commands(leader, &mut step) {
@@ -402,6 +402,17 @@ impl Bench {
         }
         let wake = step.wake.map(|at| self.now + at.saturating_since(now.mono));
         wake.into_iter().chain(self.first_end().map(|(_, it)| it.1)).min()
+    }
+
+    /// Forgets a start in the moment of its cancel, because the order of two entries decides it.
+    fn forget_start_of_now(&mut self, id: ExecutionId, node: NodeId) {
+        let Some(fact) = self.start_of(id, node) else { return };
+        if self.facts.remove(&(self.now, fact))
+            && let Some(execution) = self.state.open_execution(id)
+        {
+            let start = format!(" for {:?} starts ", execution.time().saturating_since(BEGIN));
+            self.is_cancelled_at_start |= !self.facts.iter().any(|it| it.1.contains(&start));
+        }
     }
 
     /// Returns the fact that an open execution starts.
