@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use cronclave_sim_engine::plan::Plan;
+use cronclave_sim_engine::plan::{Action, Expect, Plan};
 use cronclave_sim_engine::run::{Look, World, run};
 
 /// Both worlds.
@@ -15,6 +15,9 @@ pub const WORLDS: [World; 2] = [World::Heap, World::Madsim];
 
 /// The variable that asks for both worlds.
 const WORLDS_VARIABLE: &str = "CRONCLAVE_SIM_WORLDS";
+
+/// The comment that names the only world in which a plan has to reach its situations.
+const FOUND_IN: &str = "# found in world: ";
 
 /// madsim extends each shorter wait to this time.
 const MADSIM_WAIT_MIN_MICROS: u64 = 1_000;
@@ -64,18 +67,38 @@ pub fn names(of: &str) -> io::Result<BTreeSet<String>> {
 /// # Errors
 /// If it does not exist, or is not valid.
 pub fn read(of: &str, name: &str) -> Result<Plan, String> {
+    read_with_world(of, name).map(|(plan, _)| plan)
+}
+
+/// Reads a plan, and the world in which it was found if it names one.
+fn read_with_world(of: &str, name: &str) -> Result<(Plan, Option<World>), String> {
     let path = directory(of).join(format!("{name}.plan"));
     let in_file = |error: String| format!("{}: {error}", path.display());
     let text = fs::read_to_string(&path).map_err(|error| in_file(error.to_string()))?;
-    text.parse().map_err(|error| in_file(format!("{error}")))
+    let found_in = text.lines().find_map(|line| line.strip_prefix(FOUND_IN)).map(|named| {
+        let world = WORLDS.into_iter().find(|world| name_of(*world) == named);
+        world.ok_or_else(|| in_file(format!("{named:?} is not a world")))
+    });
+    let plan = text.parse::<Plan>().map_err(|error| in_file(format!("{error}")))?;
+    Ok((plan, found_in.transpose()?))
 }
 
-/// Runs a plan from a directory of this package.
+/// Runs a plan from a directory of this package. If it names the world in which it was found, it
+/// runs there in place of `world`, and has to reach its situations only there.
 ///
 /// # Errors
 /// See [`judge`].
 pub fn replay(of: &str, name: &str, world: World) -> Result<(), String> {
-    judge(&read(of, name)?, world, &format!("replay sim/{of}/{name}.plan"))
+    let (plan, found_in) = read_with_world(of, name)?;
+    let command = format!("replay sim/{of}/{name}.plan");
+    for world in worlds_for(&plan, found_in.unwrap_or(world))? {
+        let mut plan = plan.clone();
+        if found_in.is_some_and(|own| own != world) {
+            plan.steps.retain(|step| !matches!(step.action, Action::Expect(Expect::Situation(_))));
+        }
+        judge_in(&plan, world, &command)?;
+    }
+    Ok(())
 }
 
 /// Runs a plan in `world`, or in both. `command` are the arguments with which the simulator repeats
@@ -84,21 +107,30 @@ pub fn replay(of: &str, name: &str, world: World) -> Result<(), String> {
 /// # Errors
 /// If there is a violation. The last line is the command that repeats the run.
 pub fn judge(plan: &Plan, world: World, command: &str) -> Result<(), String> {
-    let worlds = match std::env::var(WORLDS_VARIABLE).unwrap_or_default().as_str() {
-        "" | "both" if is_too_fast_for_madsim(plan) => vec![World::Heap],
-        "" => vec![world],
-        "both" => WORLDS.to_vec(),
-        other => return Err(format!("{WORLDS_VARIABLE} is {other:?}, but can only be \"both\"")),
-    };
-    for world in worlds {
-        if let Some(first) = run(plan, world, Look::default()).violation() {
-            let (checker, at, text) = (&first.checker, first.at, &first.text);
-            let name = format!("{world:?}").to_lowercase();
-            let again = format!("replay: {} {command} --world {name}", simulator());
-            return Err(format!("{world:?}: {checker} at {at:?}: {text}\n{again}"));
-        }
+    worlds_for(plan, world)?.into_iter().try_for_each(|world| judge_in(plan, world, command))
+}
+
+/// Returns the worlds in which a test runs a plan: `world`, or both.
+fn worlds_for(plan: &Plan, world: World) -> Result<Vec<World>, String> {
+    match std::env::var(WORLDS_VARIABLE).unwrap_or_default().as_str() {
+        "" | "both" if is_too_fast_for_madsim(plan) => Ok(vec![World::Heap]),
+        "" => Ok(vec![world]),
+        "both" => Ok(WORLDS.to_vec()),
+        other => Err(format!("{WORLDS_VARIABLE} is {other:?}, but can only be \"both\"")),
     }
-    Ok(())
+}
+
+fn judge_in(plan: &Plan, world: World, command: &str) -> Result<(), String> {
+    let report = run(plan, world, Look::default());
+    let Some(first) = report.violation() else { return Ok(()) };
+    let (checker, at, text) = (&first.checker, first.at, &first.text);
+    let again = format!("replay: {} {command} --world {}", simulator(), name_of(world));
+    Err(format!("{world:?}: {checker} at {at:?}: {text}\n{again}"))
+}
+
+/// Returns the name of a world, as `--world` takes it.
+fn name_of(world: World) -> String {
+    format!("{world:?}").to_lowercase()
 }
 
 /// Returns the path of the simulator that is built already: the running program, or the one that
