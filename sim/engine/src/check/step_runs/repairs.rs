@@ -16,6 +16,7 @@ use cronclave_core::state::level::Level;
 
 use super::StepRuns;
 use super::pieces::{Names, Piece, Place};
+use super::reruns::have_same_params;
 use super::rounds::StepRecords;
 use crate::check::Setup;
 use crate::check::exemptions::Exemption;
@@ -26,12 +27,15 @@ use crate::check::violations::Judge;
 /// The first attempts of a piece of work.
 pub(super) type Tries = BTreeMap<ExecutionId, Try>;
 
+/// The runs that have a mark for a piece of work, each with the entry that has made it.
+type Marks = BTreeMap<ExecutionId, LogIndex>;
+
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
     pub(super) names: Names,
     pub(super) pieces: BTreeMap<Piece, Tries>,
-    /// The entry that has marked a whole time or a whole step as done.
-    pub(super) marks: BTreeMap<Piece, LogIndex>,
+    /// The whole times and whole steps that are marked as done.
+    marks: BTreeMap<Piece, Marks>,
     /// The origin of the last round of each run.
     pub(super) origins: BTreeMap<ExecutionId, Origin>,
     /// The piece and the first attempt of each execution.
@@ -178,7 +182,7 @@ impl StepRuns {
         };
         for step in marked {
             let piece = origin.above.with(Place { job: number, step, item: None });
-            self.repairs.marks.entry(piece).or_insert(index);
+            self.repairs.marks.entry(piece).or_default().entry(run.group).or_insert(index);
         }
         self.repairs.origins.insert(run.group, origin);
         Some(())
@@ -239,7 +243,11 @@ impl StepRuns {
         if !setup.is_careful || !has_all_records {
             return None;
         }
-        let wrong = self.repairs.wrong_start(piece, own, setup)?;
+        let has_other_params = |run: &ExecutionId| {
+            let both = self.records.get(run).zip(self.records.get(&own.run));
+            both.is_some_and(|(one, other)| !have_same_params(one, other))
+        };
+        let wrong = self.repairs.wrong_start(piece, own, setup, has_other_params)?;
         let execution = self.records.get(&id)?.clone();
         self.report(judge, &execution, wrong);
         Some(())
@@ -248,7 +256,13 @@ impl StepRuns {
 
 impl Repairs {
     /// Returns what a rerun must not do again with this start; `None` if it is no rerun.
-    fn wrong_start(&self, piece: &Piece, own: &Try, setup: &Setup) -> Option<Option<String>> {
+    fn wrong_start(
+        &self,
+        piece: &Piece,
+        own: &Try,
+        setup: &Setup,
+        has_other_params: impl Fn(&ExecutionId) -> bool,
+    ) -> Option<Option<String>> {
         let (requested, tries) = (own.origin.requested?, self.pieces.get(piece)?);
         // Which children follow is decided before their parent runs.
         let is_known = |it: &Try| {
@@ -274,13 +288,19 @@ impl Repairs {
                 || (it.outcome == Outcome::Succeeded && !is_allowed)
         };
         let is_only_caller_marked = || {
-            let is_step_marked = self.mark_of_step(piece).is_some_and(|it| it < requested);
+            let is_step_marked = self.marks_of_step(piece).any(|(_, at)| *at < requested);
             Exemption::CallerMarked.allows(own.origin.is_without_caller && !is_step_marked)
         };
+        // The mark of a step belongs to its run. A client that agrees to repeats can begin the time
+        // anew with other defaults, and nothing of the old run is kept.
+        let is_kept = |run: &ExecutionId| !(setup.allows_repeats && has_other_params(run));
+        let mut kept =
+            self.marks_of_time(piece).chain(self.marks_of_step(piece).filter(|it| is_kept(it.0)));
+        let has_kept_mark = kept.any(|(_, at)| *at < requested);
         let wrong = repeated(tries, &own.node, |it| is_known(it) && counts(it))
             .map(|it| format!("{} has {}", it.last, it.outcome.as_str()))
             .or_else(|| {
-                (is_marked && !may_repeat && !is_only_caller_marked())
+                (has_kept_mark && !may_repeat && !is_only_caller_marked())
                     .then(|| "it is marked as done".to_owned())
             });
         Some(wrong.map(|why| format!("starts {piece} again without consent, though {why}")))
@@ -288,14 +308,22 @@ impl Repairs {
 
     /// Returns the entry that has marked the time of a piece as done, or its step.
     pub(super) fn mark_of(&self, piece: &Piece) -> Option<LogIndex> {
-        let places = vec![Place { job: piece.places.first()?.job, step: None, item: None }];
-        let of_time = self.marks.get(&Piece { places, ..*piece }).copied();
-        of_time.into_iter().chain(self.mark_of_step(piece)).min()
+        self.marks_of_time(piece).chain(self.marks_of_step(piece)).map(|(_, at)| *at).min()
     }
 
-    fn mark_of_step(&self, piece: &Piece) -> Option<LogIndex> {
-        let (last, above) = piece.places.split_last()?;
-        let places = [above, &[Place { item: None, ..last.clone() }]].concat();
-        self.marks.get(&Piece { places, ..*piece }).copied()
+    fn marks_of_time(&self, piece: &Piece) -> impl Iterator<Item = (&ExecutionId, &LogIndex)> {
+        let marks = piece.places.first().and_then(|first| {
+            let places = vec![Place { job: first.job, step: None, item: None }];
+            self.marks.get(&Piece { places, ..*piece })
+        });
+        marks.into_iter().flatten()
+    }
+
+    fn marks_of_step(&self, piece: &Piece) -> impl Iterator<Item = (&ExecutionId, &LogIndex)> {
+        let marks = piece.places.split_last().and_then(|(last, above)| {
+            let places = [above, &[Place { item: None, ..last.clone() }]].concat();
+            self.marks.get(&Piece { places, ..*piece })
+        });
+        marks.into_iter().flatten()
     }
 }

@@ -44,7 +44,7 @@ fn rerun_of(execution: &Execution) -> Option<ExecutionId> {
 }
 
 /// Returns whether two runs have the same value for each parameter that both have.
-fn have_same_params(one: &Execution, other: &Execution) -> bool {
+pub(super) fn have_same_params(one: &Execution, other: &Execution) -> bool {
     let (Some(one), Some(other)) = (&one.course.request, &other.course.request) else {
         return true;
     };
