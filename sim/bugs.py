@@ -129,6 +129,12 @@ def bugs_without_plans() -> list[Bug]:
         ),
         fuzzed(
             "availability",
+            "cluster/third-set-of-voters",
+            "A leader that applied entries slowly ended an old change of voters during a later one. "
+            "That undid the later change, or its followers rejected the entry.",
+        ),
+        fuzzed(
+            "availability",
             "cluster/voters-changed-while-joint",
             "A program that used the library could make a leader append to the log after its own removal.",
         ),

@@ -5,6 +5,8 @@
 //! - The voters change through a joint membership, also where openraft could do it in one step. A
 //!   learner recognises its own interrupted promotion by the two halves (see `learner_vote`), and
 //!   so do servers of older versions.
+//! - Each step of a change of voters is appended only to the membership that it was made for. So no
+//!   membership has more than two sets of voters, and a late step undoes no other change.
 //! - A leader appends no command after the entry that removes it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +19,7 @@ use super::effect::{Change, ChangeError, Effect, ProposeError};
 use super::engine::{Engine, Raft};
 use super::machine::Machine;
 use super::status::Role;
-use super::types::{Membership, Peer, StoredMembership, TypeConfig};
+use super::types::{LogId, Membership, Peer, StoredMembership, TypeConfig};
 use crate::id::NodeId;
 
 impl<M: Machine> Engine<M> {
@@ -42,11 +44,11 @@ impl<M: Machine> Engine<M> {
             let present = present.unwrap_or_default();
             // If the goal is the present set of voters, or a half of an unfinished change, no
             // further joint membership is needed.
-            if !present.get_joint_config().contains(&voters) {
-                enter_joint(&raft, &present, &voters).await?;
-            }
-            let goal = ChangeMembers::ReplaceAllVoters(voters);
-            raft.change_membership(goal, false).await.map(drop).map_err(change_error)
+            let joint = match present.get_joint_config().contains(&voters) {
+                true => *present.log_id(),
+                false => Some(enter_joint(&raft, &present, &voters).await?),
+            };
+            leave_joint(&raft, joint, voters).await
         });
     }
 
@@ -125,12 +127,12 @@ impl<M: Machine> Engine<M> {
     }
 }
 
-/// Commits the joint membership of the latest voters and `goal`.
+/// Commits the joint membership of the latest voters and `goal`, and returns its entry.
 async fn enter_joint<M: Machine>(
     raft: &Raft<M>,
     present: &StoredMembership,
     goal: &BTreeSet<NodeId>,
-) -> Result<(), ChangeError> {
+) -> Result<LogId, ChangeError> {
     let latest = present.get_joint_config().last().cloned().unwrap_or_default();
     // If a change is unfinished, the voters that only its older half has are removed now.
     let voters: BTreeSet<NodeId> = present.voter_ids().collect();
@@ -143,7 +145,19 @@ async fn enter_joint<M: Machine>(
     // would be silently undone.
     let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *present.log_id() };
     let appended = raft.append_membership(joint, EntryPayload::Blank, [unchanged]).await;
-    appended.map(drop).map_err(change_error)
+    appended.map(|it| it.log_id).map_err(change_error)
+}
+
+/// Makes `half` the only set of voters, if the membership is still that of the entry `joint`. To
+/// another joint membership openraft would add `half` as a third set, which followers reject.
+pub(super) async fn leave_joint<M: Machine>(
+    raft: &Raft<M>,
+    joint: Option<LogId>,
+    half: BTreeSet<NodeId>,
+) -> Result<(), ChangeError> {
+    let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: joint };
+    let goal = ChangeMembers::ReplaceAllVoters(half);
+    raft.change_membership_if(goal, false, [unchanged]).await.map(drop).map_err(change_error)
 }
 
 fn change_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ChangeError {

@@ -14,9 +14,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::ServerState;
 use openraft::raft::TransferLeaderRequest;
-use openraft::{ChangeMembers, ServerState};
 
+use super::changes::leave_joint;
 use super::config::LogBounds;
 use super::effect::TransferError;
 use super::engine::Engine;
@@ -299,18 +300,17 @@ impl<M: Machine> Engine<M> {
         let membership = &reading.membership_config;
         // Raft may leave a joint membership only after that membership is committed.
         let is_committed = membership == &reading.committed_membership_config;
-        let is_joint = membership.get_joint_config().len() > 1;
-        let is_due = reading.state == ServerState::Leader && is_joint && is_committed;
+        let [_, .., new] = membership.get_joint_config().as_slice() else { return };
+        let is_due = reading.state == ServerState::Leader && is_committed;
         if !is_due || self.now < self.upkeep.next_joint_retry {
             return;
         }
         self.upkeep.next_joint_retry = self.now + RETRY_AFTER;
         let Some(raft) = self.raft() else { return };
+        let (joint, new) = (*membership.log_id(), new.clone());
         self.host.spawn(async move {
-            // An empty change makes openraft go from the joint membership to its new half.
-            let nothing = ChangeMembers::AddVoterIds(std::collections::BTreeSet::new());
             // If this fails, it is tried again later.
-            drop(raft.change_membership(nothing, false).await);
+            drop(leave_joint(&raft, joint, new).await);
         });
     }
 

@@ -8,6 +8,7 @@ mod determinism;
 mod doubt_in_change;
 mod flow;
 mod forge;
+mod late_change;
 mod rescue;
 mod runtime;
 mod snapshots;
