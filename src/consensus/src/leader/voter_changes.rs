@@ -158,8 +158,10 @@ impl VoterChanges {
         Review { silent, ailments, removed, refused, left, step, again }
     }
 
-    /// Returns the silent voters and the ailments of the others, and informs the autopilot.
-    fn check_health(
+    /// Returns the silent voters and the ailments of the others, and informs the autopilot. A
+    /// leader that cannot write calls it in the place of [`VoterChanges::review`].
+    #[doc(hidden)]
+    pub fn check_health(
         &mut self,
         cluster: &dyn LeaderView,
     ) -> (Vec<NodeId>, BTreeMap<NodeId, Ailment>) {

@@ -411,6 +411,9 @@ impl Lead {
         self.grant_leases(context);
         let Some(wall) = self.cluster_now(context) else { return false };
         if context.storage.full().is_some() {
+            if looks_around {
+                self.watch_servers(context);
+            }
             self.hand_over_full_disk(context);
             return true;
         }

@@ -1,6 +1,8 @@
 //! Connects the [leader's rules](cronclave_consensus::leader) to the node: shows them its peers,
 //! and turns their decisions about voters into messages.
 
+use std::collections::BTreeMap;
+
 use cronclave_consensus::leader::voter_changes::{RemovalError, Review};
 use cronclave_consensus::leader::{LeaderView, PeerStatus};
 
@@ -60,18 +62,35 @@ impl LeaderView for Context<'_> {
 }
 
 impl Lead {
-    /// Brings the Raft configuration one step closer to the servers that are present. Returns when
-    /// to check again, if that is soon.
-    pub(super) fn change_voters(&mut self, context: &Context<'_>) -> Option<Mono> {
-        let (me, engine) = (self.me, context.replica.engine()?);
-        let Review { silent, mut ailments, removed, refused, left, step, again, .. } =
-            self.leading.as_mut()?.voter_changes.review(context, engine.lease());
+    /// Checks the health of the servers, and changes nothing.
+    pub(super) fn watch_servers(&mut self, context: &Context<'_>) {
+        let Some(leading) = &mut self.leading else { return };
+        let (silent, ailments) = leading.voter_changes.check_health(context);
+        self.publish_health(context, silent, ailments);
+    }
+
+    /// Replaces the observations on which the status and the choice of the next leader rest.
+    fn publish_health(
+        &mut self,
+        context: &Context<'_>,
+        silent: Vec<NodeId>,
+        mut ailments: BTreeMap<NodeId, Ailment>,
+    ) {
         let voters: Vec<NodeId> = context.raft().voters.iter().copied().collect();
-        let clocks = self.clock.off(context.now, me, &voters);
+        let clocks = self.clock.off(context.now, self.me, &voters);
         let servers = context.connected_servers();
         // Nodes of 0.6.0 cannot read the newer reasons. The others have them from the Hello.
         ailments.values_mut().filter(|it| it.is_beside_log()).for_each(|it| *it = Ailment::Behind);
         self.effects.push_back(LeadEffect::Watched(Watch { silent, clocks, ailments, servers }));
+    }
+
+    /// Brings the Raft configuration one step closer to the servers that are present. Returns when
+    /// to check again, if that is soon.
+    pub(super) fn change_voters(&mut self, context: &Context<'_>) -> Option<Mono> {
+        let (me, engine) = (self.me, context.replica.engine()?);
+        let Review { silent, ailments, removed, refused, left, step, again, .. } =
+            self.leading.as_mut()?.voter_changes.review(context, engine.lease());
+        self.publish_health(context, silent, ailments);
         for ((from, id), server) in removed {
             self.send(from, Message::Dismissed { id, result: Ok(()) });
             if server != me {
