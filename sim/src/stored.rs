@@ -129,7 +129,7 @@ fn judge_in(plan: &Plan, world: World, command: &str) -> Result<(), String> {
 }
 
 /// Returns the name of a world, as `--world` takes it.
-fn name_of(world: World) -> String {
+pub(crate) fn name_of(world: World) -> String {
     format!("{world:?}").to_lowercase()
 }
 

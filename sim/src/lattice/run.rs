@@ -17,6 +17,7 @@ use crate::planted::build::Workshop;
 use crate::planted::program::Program;
 use crate::planted::{Subject, Suite};
 use crate::shrink::run_safely;
+use crate::stored::{name_of, simulator};
 
 /// Number of experiments after which the progress is printed.
 const PROGRESS_EVERY: usize = 100;
@@ -290,7 +291,7 @@ fn book(
     for (checker, text) in &what {
         writeln!(out, "  {checker}: {text}")?;
     }
-    writeln!(out, "  {}", replay(&path))?;
+    writeln!(out, "  {}", replay(&path, options.world))?;
     out.flush()?;
     summary.failures.push(Failure { id: id.clone(), what, plan: path });
     Ok(())
@@ -319,8 +320,8 @@ fn put_down(dir: &Path, id: &str, plan: &Plan) -> io::Result<PathBuf> {
 }
 
 /// Returns the command that repeats a plan.
-fn replay(plan: &Path) -> String {
-    format!("{} replay {}", crate::stored::simulator(), plan.display())
+fn replay(plan: &Path, world: World) -> String {
+    format!("{} replay {} --world {}", simulator(), plan.display(), name_of(world))
 }
 
 fn print_result(summary: &Summary, of: usize, out: &mut dyn Write) -> io::Result<()> {
