@@ -111,6 +111,8 @@ impl Script {
         let rng = &mut StdRng::seed_from_u64(seed);
         let servers = if rng.random() { self.sizes[0] } else { pick(rng, &self.sizes) };
         let mut plan = self.plan(seed, servers);
+        // The jobs of scripts have few options, so trials with each seed would find nothing new.
+        plan.options.trials = 0;
         plan.options.sync = Range::micros(200, pick(rng, &[1_000, 5_000, 20_000]));
         plan.options.latency = Range::micros(100, pick(rng, &[500, 1_500, 8_000]));
         plan.options.slowest = Slowest::draw(seed, plan.options.machines());

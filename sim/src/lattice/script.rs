@@ -57,6 +57,8 @@ impl Script {
             rest: Range::micros(200_000, 600_000),
             jobs: 4,
             run: Range::micros(5_000, 100_000),
+            // Trials do not depend on faults, and would take most of the time.
+            trials: 0,
             ..Options::default()
         };
         let load = Expect::Progress((0..size).map(Target::Host).collect());

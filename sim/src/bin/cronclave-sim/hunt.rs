@@ -232,8 +232,6 @@ impl Hunt {
     fn aimed(&self, shared: &Shared, all: &mut Campaign, seed: u64) {
         let (mut plan, mut own) = (sweep::sample(seed), Campaign::default());
         plan.options.mutant.clone_from(&self.mutant);
-        // The jobs of scripts have few options, so their trials would find nothing new.
-        plan.options.trials = 0;
         if self.servers.is_none_or(|wanted| wanted == plan.options.servers) {
             let file = self.directory.join(format!("sweep-{seed}.plan"));
             let world = if all.aimed % 4 == 3 { World::Madsim } else { World::Heap };
