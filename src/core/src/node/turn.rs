@@ -217,13 +217,7 @@ impl Node {
             }
             PeersEffect::Down(peer) => {
                 let now = self.now.mono;
-                self.replica.with(|engine| {
-                    // If the peer was the leader, the voters campaign after staggered delays. The
-                    // engine's clock is set first: counted from its last turn, these delays could
-                    // be over already, and all voters would campaign at once.
-                    engine.set_now(now);
-                    engine.on_disconnected(peer);
-                });
+                self.replica.on_disconnected(now, peer);
                 self.clients.on_session_end(peer);
                 self.repair.on_peer_lost(now, peer);
                 self.clients.on_peer_lost(&self.peers, peer);
@@ -480,6 +474,9 @@ impl Node {
                 After::Cluster(cluster) => {
                     self.peers.update_me(|me| me.cluster = Some(cluster));
                     self.event(Event::ClusterJoined(cluster));
+                    if let Some((from, message)) = self.replica.take_announcement() {
+                        self.on_raft(from, message);
+                    }
                     self.lead.look_again();
                 }
                 After::Nothing => {}

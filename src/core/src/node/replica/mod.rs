@@ -40,6 +40,8 @@ pub(super) struct Replica {
     catch_up: CatchUp,
     /// The end of the log of a server that has no engine, because it lacks its snapshot.
     without_snapshot: Option<DurablePosition>,
+    /// The announcement of a snapshot that came before this server had joined the sender's cluster.
+    early_announcement: Option<(NodeId, consensus::Message)>,
 }
 
 /// An effect of the Raft engine.
@@ -285,6 +287,31 @@ impl Replica {
             | Step::Remove { voters, .. } => engine.change_voters(voters),
             Step::RemoveLearner { id } => engine.remove_learner(id),
             Step::HandOver { to } => transfer(engine, to),
+        });
+    }
+
+    /// Keeps a message that comes before this server belongs to a cluster, if it announces a
+    /// snapshot. A leader repeats other messages soon, but that one only after a long timeout.
+    pub(super) fn keep_if_announcement(&mut self, from: NodeId, message: consensus::Message) {
+        if matches!(message, consensus::Message::SnapshotBegin { .. }) {
+            self.early_announcement = Some((from, message));
+        }
+    }
+
+    /// Returns the announcement that was kept, with its sender.
+    pub(super) fn take_announcement(&mut self) -> Option<(NodeId, consensus::Message)> {
+        self.early_announcement.take()
+    }
+
+    /// Handles the end of the session with `peer`.
+    pub(super) fn on_disconnected(&mut self, now: Mono, peer: NodeId) {
+        self.early_announcement.take_if(|(from, _)| *from == peer);
+        self.with(|engine| {
+            // If the peer was the leader, the voters campaign after staggered delays. The engine's
+            // clock is set first: counted from its last turn, these delays could be over already,
+            // and all voters would campaign at once.
+            engine.set_now(now);
+            engine.on_disconnected(peer);
         });
     }
 

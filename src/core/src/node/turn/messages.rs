@@ -67,7 +67,10 @@ impl Node {
     }
 
     /// Handles a Raft message, if the sender belongs to the same cluster.
-    fn on_raft(&mut self, from: NodeId, message: consensus::Message) {
+    pub(super) fn on_raft(&mut self, from: NodeId, message: consensus::Message) {
+        if self.peers.me().cluster.is_none() {
+            return self.replica.keep_if_announcement(from, message);
+        }
         // More entries would add to the history changes that already wait for the disk. The
         // leader's next probe finds that they are missing. Heartbeats still pass, so that this
         // causes no election.
