@@ -85,6 +85,7 @@ scenarios! {
     folder_through_outages,
     followers_cut_off_from_each_other,
     full_agent,
+    full_disks_and_transfers,
     full_follower_and_dead_leader,
     full_leader_of_five,
     full_leader_of_three,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::transfer::{named_voter, successor, successor_for_full_disk};
+use super::transfer::{can_elect, named_voter, successor, successor_for_full_disk};
 use super::voter_changes::{RemovalError, Review, VoterChanges};
 use super::*;
 use crate::id::LogIndex;
@@ -118,6 +118,43 @@ fn a_leader_with_a_full_disk_stays_unless_the_others_can_elect_without_it() {
     assert_eq!(successor_for_full_disk(&cluster), Some(NodeId(2)));
     cluster.server(3).ailment = Some(Ailment::DiskStalled);
     assert_eq!(successor_for_full_disk(&cluster), None);
+}
+
+#[test]
+fn an_election_needs_a_quorum_of_working_disks() {
+    let (mut cluster, _) = healthy(3);
+    cluster.server(3).is_connected = false;
+    assert!(can_elect(&cluster));
+    cluster.server(1).ailment = Some(Ailment::DiskFull);
+    assert!(!can_elect(&cluster));
+}
+
+#[test]
+fn a_server_that_cannot_store_the_term_is_full_and_not_dead() {
+    let (mut cluster, mut changes) = healthy(3);
+    (cluster.server(3).disk_full, cluster.server(3).reported) = (true, Some(Ailment::DiskFull));
+    cluster.now = cluster.now + 10 * SECOND;
+    cluster.raft.followers.get_mut(&NodeId(2)).unwrap().acked = Some(cluster.now);
+    let Review { silent, ailments, .. } = changes.review(&cluster, SECOND / 4);
+    assert_eq!((silent, ailments), (vec![], [(NodeId(3), Ailment::DiskFull)].into()));
+    let removal = changes.request_removal(&cluster, REQUEST, "s3", false, cluster.now + SECOND);
+    assert_eq!(removal, Err(RemovalError::Alive(name(3))));
+    cluster.server(3).is_connected = false;
+    assert_eq!(cluster.review(&mut changes).silent, [NodeId(3)]);
+}
+
+#[test]
+fn a_removed_server_is_added_again_only_after_a_restart() {
+    let (mut cluster, mut changes) = healthy(3);
+    cluster.server(3).boot = Some(Boot(1));
+    changes.request_removal(&cluster, REQUEST, "s3", true, cluster.now + 60 * SECOND).unwrap();
+    assert!(matches!(cluster.steps(&mut changes)[..], [Step::Remove { id: NodeId(3), .. }]));
+    cluster.drop_voter(3);
+    changes.on_change_done();
+    assert_eq!(cluster.steps(&mut changes), []);
+    assert_eq!(cluster.review(&mut changes).not_stopped, [NodeId(3)]);
+    cluster.server(3).boot = Some(Boot(2));
+    assert!(matches!(cluster.steps(&mut changes)[..], [Step::AddLearner { id: NodeId(3), .. }]));
 }
 
 #[test]

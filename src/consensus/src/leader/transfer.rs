@@ -15,12 +15,22 @@ pub fn successor(cluster: &dyn LeaderView) -> Option<NodeId> {
 /// Returns the next leader for one whose disk is full. There is none unless the voters with working
 /// disks are a quorum: an election would need the leader's vote, which it cannot write.
 pub fn successor_for_full_disk(cluster: &dyn LeaderView) -> Option<NodeId> {
-    let can_write = |id: &NodeId| !cluster.peer(*id).ailment.is_some_and(Ailment::blocks_writes);
-    let able = || connected_voters(cluster).filter(can_write);
+    let able = || connected_voters(cluster).filter(|id| can_write(cluster, *id));
     if !quorum::is_reached(able().count(), cluster.raft().voters.len()) {
         return None;
     }
     able().max_by_key(|id| cluster.raft().matched(*id))
+}
+
+/// Returns whether a quorum can write its votes. Otherwise a transfer leaves no leader at all.
+#[doc(hidden)]
+pub fn can_elect(cluster: &dyn LeaderView) -> bool {
+    let able = connected_voters(cluster).chain([cluster.id()]).filter(|id| can_write(cluster, *id));
+    quorum::is_reached(able.count(), cluster.raft().voters.len())
+}
+
+fn can_write(cluster: &dyn LeaderView, id: NodeId) -> bool {
+    !cluster.peer(id).ailment.is_some_and(Ailment::blocks_writes)
 }
 
 /// Returns the voter with this name or id.

@@ -17,6 +17,9 @@ use crate::time::Mono;
 /// Interval at which a leader checks again while a change waits for answers of followers.
 const TRIAL_EVERY: Duration = Duration::from_millis(50);
 
+/// Interval at which a removed server is told to stop, while it is connected.
+const RETIRE_EVERY: Duration = Duration::from_secs(1);
+
 /// Identifies a request to remove a server: the node that forwarded it, and its number there.
 pub type RemovalId = (NodeId, u64);
 
@@ -33,6 +36,11 @@ pub struct VoterChanges {
     leaving: BTreeMap<NodeId, (Boot, Mono)>,
     /// Servers that clients asked to remove, with the end of the request.
     removals: BTreeMap<RemovalId, (NodeId, Mono)>,
+    /// Removed servers that are still connected, with their boot and when they are told again.
+    retiring: BTreeMap<NodeId, (Option<Boot>, Mono)>,
+    /// When each server was last connected with a full disk. It may be unable to store the term of
+    /// this leader, and then answers none of Raft's requests although it is alive.
+    seen_full: BTreeMap<NodeId, Mono>,
     /// Whether a change is proposed and Raft has not answered yet.
     is_changing: bool,
     commits: CommitTrail,
@@ -48,6 +56,8 @@ pub struct Review {
     pub ailments: BTreeMap<NodeId, Ailment>,
     /// Completed removals. A removed server has to be stopped, or it would join again.
     pub removed: Vec<(RemovalId, NodeId)>,
+    /// Servers that were removed earlier, and have to be told again to stop.
+    pub not_stopped: Vec<NodeId>,
     /// Servers whose request to leave is rejected.
     pub refused: Vec<(NodeId, RemovalError)>,
     /// Servers that asked to leave and are out of the committed configuration.
@@ -81,6 +91,8 @@ impl VoterChanges {
             autopilot: Autopilot::new(grace),
             leaving: BTreeMap::new(),
             removals: BTreeMap::new(),
+            retiring: BTreeMap::new(),
+            seen_full: BTreeMap::new(),
             is_changing: false,
             commits: CommitTrail::default(),
         }
@@ -132,6 +144,7 @@ impl VoterChanges {
         self.autopilot.set_lease(lease);
         // First, because the checks of a quorum below must not count unhealthy voters.
         let (silent, ailments) = self.check_health(cluster);
+        let not_stopped = self.remind_retiring(cluster);
         let removed = self.complete_removals(cluster);
         let refused = self.refuse_leavers(cluster);
         let (servers, present) = (self.configured(cluster), self.present(cluster));
@@ -155,7 +168,7 @@ impl VoterChanges {
         // transfer does not count, because no `on_change_done` follows it.
         self.is_changing |= !matches!(step, None | Some(Step::HandOver { .. }));
         let again = self.autopilot.is_waiting().then_some(now + TRIAL_EVERY);
-        Review { silent, ailments, removed, refused, left, step, again }
+        Review { silent, ailments, removed, not_stopped, refused, left, step, again }
     }
 
     /// Returns the silent voters and the ailments of the others, and informs the autopilot. A
@@ -165,6 +178,13 @@ impl VoterChanges {
         &mut self,
         cluster: &dyn LeaderView,
     ) -> (Vec<NodeId>, BTreeMap<NodeId, Ailment>) {
+        let members = &cluster.raft().members;
+        let full = members.keys().filter(|id| {
+            let peer = cluster.peer(**id);
+            peer.is_connected && peer.disk_full
+        });
+        self.seen_full.extend(full.map(|id| (*id, cluster.now())));
+        self.seen_full.retain(|id, _| members.contains_key(id));
         let servers = self.configured(cluster);
         let view = self.view(cluster, &servers, &[]);
         let answers = |it: &Server| {
@@ -187,7 +207,26 @@ impl VoterChanges {
             return Vec::new();
         }
         let done = self.removals.extract_if(.., |_, (id, _)| !raft.members.contains_key(id));
-        done.map(|(request, (id, _))| (request, id)).collect()
+        let done: Vec<_> = done.map(|(request, (id, _))| (request, id)).collect();
+        for (_, id) in &done {
+            self.retiring.insert(*id, (cluster.peer(*id).boot, cluster.now() + RETIRE_EVERY));
+        }
+        done
+    }
+
+    /// Returns the removed servers that have to be told again to stop. The session of one that
+    /// hangs stays open for a while, and must not be taken for that of a new server.
+    fn remind_retiring(&mut self, cluster: &dyn LeaderView) -> Vec<NodeId> {
+        self.retiring.retain(|id, (boot, _)| {
+            let peer = cluster.peer(*id);
+            peer.is_connected && !peer.has_left && peer.boot == *boot
+        });
+        let mut due = Vec::new();
+        for (id, (_, at)) in self.retiring.iter_mut().filter(|it| cluster.now() >= it.1.1) {
+            *at = cluster.now() + RETIRE_EVERY;
+            due.push(*id);
+        }
+        due
     }
 
     /// Ends the requests to leave of those voters without which the cluster would stop.
@@ -260,7 +299,7 @@ impl VoterChanges {
                 addr: raft.members.get(&id).map(|peer| peer.addr.clone()).unwrap_or_default(),
                 role,
                 matched: raft.matched(id),
-                answered: answered(acked, self.since),
+                answered: answered(acked.max(self.seen_full.get(&id).copied()), self.since),
                 disk_full: peer.disk_full,
                 health: if alive { Health::Alive } else { Health::Dead { since: dead_since } },
                 wish: self.wish_of(cluster, id),
@@ -282,7 +321,8 @@ impl VoterChanges {
     fn wish_of(&self, cluster: &dyn LeaderView, id: NodeId) -> Wish {
         let (peer, asked) = (cluster.peer(id), self.leaving.get(&id));
         let leaves = asked.is_some_and(|(then, _)| peer.boot.is_none_or(|boot| boot == *then));
-        let is_removed = self.removals.values().any(|(target, _)| *target == id);
+        let is_removed = self.removals.values().any(|(target, _)| *target == id)
+            || self.retiring.contains_key(&id);
         // Nobody would take the vote of an earlier incarnation of a server that leaves.
         let is_abandoned = peer.is_superseded
             && self

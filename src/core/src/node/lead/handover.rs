@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use cronclave_consensus::leader::transfer::{named_voter, successor, successor_for_full_disk};
+use cronclave_consensus::leader::transfer::{
+    can_elect, named_voter, successor, successor_for_full_disk,
+};
 
 use super::clock::OFF_MAX;
 use super::{Context, Lead, LeadEffect};
@@ -79,6 +81,9 @@ impl Lead {
             if let Some(ailment) = context.peers.ailment_of(heir) {
                 return Err(stays(&format!("the other server {ailment}")));
             }
+            if !can_elect(context) {
+                return Err(stays("too few voters answer and have a working disk to elect it"));
+            }
             self.transfer(heir);
         }
         Ok(context.peers.name_of(heir))
@@ -101,7 +106,7 @@ impl Lead {
         }
         let mut voters: Vec<NodeId> = context.raft().voters.iter().copied().collect();
         voters.retain(|id| context.peers.ailment_of(*id).is_none());
-        let better = self.clock.nearest(self.me, &voters);
+        let better = self.clock.nearest(self.me, &voters).filter(|_| can_elect(context));
         if clock_off.again_at.is_none_or(|at| now.mono >= at) {
             clock_off.again_at = Some(now.mono + CLOCK_OFF_EVERY);
             self.event(Event::ClockOff { ms: ahead / 1_000 });
@@ -120,7 +125,8 @@ impl Lead {
     /// Hands over leadership to a healthy voter if the history or the snapshots of this one fail.
     /// Without such a voter it continues, since its log works.
     pub(super) fn hand_over_bad_storage(&mut self, context: &Context<'_>) {
-        if context.peers.reported_ailment(self.me).is_some_and(Ailment::is_beside_log) {
+        let is_bad = context.peers.reported_ailment(self.me).is_some_and(Ailment::is_beside_log);
+        if is_bad && can_elect(context) {
             self.hand_over(context);
         }
     }

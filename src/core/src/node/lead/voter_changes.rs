@@ -88,7 +88,7 @@ impl Lead {
     /// to check again, if that is soon.
     pub(super) fn change_voters(&mut self, context: &Context<'_>) -> Option<Mono> {
         let (me, engine) = (self.me, context.replica.engine()?);
-        let Review { silent, ailments, removed, refused, left, step, again, .. } =
+        let Review { silent, ailments, removed, not_stopped, refused, left, step, again, .. } =
             self.leading.as_mut()?.voter_changes.review(context, engine.lease());
         self.publish_health(context, silent, ailments);
         for ((from, id), server) in removed {
@@ -96,6 +96,9 @@ impl Lead {
             if server != me {
                 self.send(server, Message::Retire);
             }
+        }
+        for server in not_stopped {
+            self.send(server, Message::Retire);
         }
         for (to, error) in refused {
             self.send(to, Message::Needed(error.to_string()));

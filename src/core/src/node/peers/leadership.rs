@@ -14,6 +14,7 @@ use super::message::{Message, Watch};
 use super::{Peers, PeersEffect};
 use crate::consensus::{Trust, Waiting};
 use crate::id::{NodeId, Term};
+use crate::node::ailment::Ailment;
 use crate::node::io::Event;
 use crate::node::replica::Replica;
 use crate::quorum;
@@ -363,6 +364,13 @@ impl Peers {
             .map(|&id| self.name_of(id).to_string())
             .collect();
         let (have, quorum) = (voters.len() - silent.len(), quorum::size(voters.len()));
+        let is_full = |id: &&NodeId| self.reported_ailment(**id) == Some(Ailment::DiskFull);
+        let with_room = have.saturating_sub(voters.iter().filter(is_full).count());
+        if have >= quorum && with_room < quorum {
+            return format!(
+                "waiting for {quorum} voters with room on their disks, only {with_room} available"
+            );
+        }
         if silent.is_empty() {
             return format!("an election is in progress among {} voters", voters.len());
         }

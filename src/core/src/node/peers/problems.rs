@@ -407,8 +407,13 @@ impl Found {
         }
         if voters.alive >= voters.quorum {
             let text = format!("no runs start, because there is no leader: {waiting}");
-            let remedy =
-                "an election takes seconds; if it takes longer, read the logs of the servers";
+            let full = observed.ailments.iter().filter(|it| it.1 == Ailment::DiskFull).count();
+            let remedy = match voters.alive < voters.quorum + full {
+                true => "free some space on the full disks: a server has to store its vote",
+                false => {
+                    "an election takes seconds; if it takes longer, read the logs of the servers"
+                }
+            };
             return self.add(("no_leader", Severity::Critical), text, remedy);
         }
         let Voters { all, alive, quorum, .. } = voters;
