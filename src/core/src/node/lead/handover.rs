@@ -125,8 +125,13 @@ impl Lead {
     /// Hands over leadership to a healthy voter if the history or the snapshots of this one fail.
     /// Without such a voter it continues, since its log works.
     pub(super) fn hand_over_bad_storage(&mut self, context: &Context<'_>) {
-        let is_bad = context.peers.reported_ailment(self.me).is_some_and(Ailment::is_beside_log);
-        if is_bad && can_elect(context) {
+        let ailment = context.peers.reported_ailment(self.me).filter(|it| it.is_beside_log());
+        let is_replaceable = |ailment| match ailment == Ailment::NoRoom {
+            // The log may be full too at its next write, which would be this server's vote.
+            true => successor_for_full_disk(context).is_some(),
+            false => can_elect(context),
+        };
+        if ailment.is_some_and(is_replaceable) {
             self.hand_over(context);
         }
     }
