@@ -219,8 +219,8 @@ pub(crate) async fn create(
                 &PlanView { children_rerun, ..PlanView::new(&plan, &zone) },
             ));
         }
-        if view.state.backfill_of(&name).is_some_and(|it| it.is_busy()) {
-            return Err(rejected(&name, Reject::BackfillIsActive));
+        if let Some(obstacle) = view.state.backfill_obstacle(job) {
+            return Err(ApiError::Conflict(obstacle));
         }
         // These go first, because the runs of the backfill would outdate their plan.
         if let Some(mut rerun) = children_rerun.filter(|_| begun.is_none()) {

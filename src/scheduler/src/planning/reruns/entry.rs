@@ -79,9 +79,8 @@ impl Entry<'_> {
         let (state, spec) = (&self.times.state, &self.job.spec);
         Some(if !self.times.may_run(&spec.name) {
             "it needs the role operator".to_owned()
-        } else if let Some(backfill) = state.backfill_of(&spec.name).filter(|it| it.is_busy()) {
-            let (kind, id) = backfill.name();
-            format!("{kind} {id} of the job has not ended: wait for it, or cancel it")
+        } else if let Some(obstacle) = state.backfill_obstacle(self.job) {
+            obstacle
         } else if spec.disabled {
             "the job is disabled: enable it".to_owned()
         } else if let Some(pause) = state.pauses().of(spec) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::model::backfill::Backfill;
+use crate::model::backfill::{Backfill, BackfillStatus};
 use crate::model::execution::{Execution, Outcome, Trigger};
 use crate::model::job::{Concurrency, Job};
 use crate::model::workflow_run::WorkflowRun;
@@ -108,6 +108,31 @@ impl State {
     /// Returns the last backfill of a job.
     pub fn backfill_of(&self, job: &JobName) -> Option<&Arc<Backfill>> {
         self.flows.backfills().get(job)
+    }
+
+    /// Returns why a job cannot begin a backfill or a rerun, and what to do about it.
+    #[doc(hidden)]
+    pub fn backfill_obstacle(&self, job: &Job) -> Option<String> {
+        let backfill = self.backfill_of(&job.spec.name).filter(|it| it.is_busy())?;
+        let (kind, id) = backfill.name();
+        if backfill.status != BackfillStatus::Paused {
+            return Some(format!(
+                "{kind} {id} of the job has not ended: wait for it, or cancel it"
+            ));
+        }
+        // A recovery has recorded the period of the times that remained.
+        let is_lost =
+            |time: &Wall| self.gaps_of(job).any(|it| it.is_planned(&job.spec.name, *time));
+        let needs_consent = !backfill.plan.options.includes_lost
+            && backfill.remaining().last().is_some_and(is_lost);
+        let (doubt, flag) = match needs_consent {
+            true => (", and its remaining times may have run", " --lost"),
+            false => ("", ""),
+        };
+        Some(format!(
+            "backfill {id} of the job is paused{doubt}: continue it with cronclave backfill resume \
+             {id}{flag}, or cancel it"
+        ))
     }
 
     /// Returns whether a job has an execution for a scheduled time that has not ended.

@@ -493,6 +493,28 @@ fn with_early_backfill() -> (Cluster, [Wall; 2]) {
 }
 
 #[test]
+fn rerun_names_the_command_that_continues_a_paused_backfill() {
+    let (mut cluster, [second, third]) = with_early_backfill();
+    let reason = |cluster: &Cluster| {
+        let mut selection = Selection::new(second, third);
+        selection.includes_lost = true;
+        cluster.planner(selection).finish().left_out[&LeftOut::Blocked].times[0].reason.clone()
+    };
+    let paused = Arc::clone(cluster.bench.state.backfill_of(&job_name("job")).unwrap());
+    let (id, now) = (paused.id, cluster.bench.now.wall);
+    let advice = |flag| format!("cronclave backfill resume {id}{flag}, or cancel it");
+    assert!(reason(&cluster).ends_with(&advice(" --lost")), "{}", reason(&cluster));
+    let options = changed!(paused.plan.options.clone(), includes_lost = true);
+    let plan = cluster.past((options.from, third)).backfill(options, Some(&paused), now).unwrap();
+    let mut change = |change| {
+        cluster.command(RunCommand::ChangeBackfill(job_name("job"), id, change)).unwrap();
+        cluster.bench.state.backfill_obstacle(&cluster.job()).unwrap()
+    };
+    assert!(change(BackfillChange::Resume(paused.position, plan.runs)).contains("wait for it"));
+    assert!(change(BackfillChange::Pause).ends_with(&advice("")));
+}
+
+#[test]
 fn unknown_times_include_the_rest_of_a_backfill() {
     let (cluster, [second, third]) = with_early_backfill();
     let (first, last) = cluster.bench.state.unknown_times().unwrap();
