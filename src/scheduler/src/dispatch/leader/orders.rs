@@ -35,6 +35,7 @@ use crate::model::options::Keeps;
 use crate::planted::stress::{Limit, Rare, is_provoked, limit, spend};
 use crate::state::State;
 use crate::state::admission::{AdmissionView, Hold, Reason};
+use crate::state::incidents::MAY_HAVE_RUN;
 use crate::time::{Mono, Now};
 
 /// Maximum number of bytes of the secrets of one execution. Its order has to fit into one frame.
@@ -393,7 +394,11 @@ impl Leader {
         // expire all the same.
         let lease = execution.course.lease;
         if lease.is_none() && nodes.iter().any(|node| node.session.is_some() && reborn(node)) {
-            let reason = "its node returned with an empty disk";
+            // An agent also gets a new id when it follows its cluster through a recovery.
+            let reason = match execution.course.is_in_doubt {
+                true => MAY_HAVE_RUN,
+                false => "its node returned with an empty disk",
+            };
             return self.give_up(execution.id, &with_survivor(execution, reason), step);
         }
         let since = *self.silent_since.entry(target.id).or_insert(now.mono);

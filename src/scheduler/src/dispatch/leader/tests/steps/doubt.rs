@@ -13,6 +13,7 @@ use crate::planning::report::{Options, Reporter};
 use crate::planning::reruns::Selection;
 use crate::planning::reruns::result::LeftOut;
 use crate::state::command::Stamped;
+use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::run_command::BackfillChange;
 use crate::verdict::Verdict;
 
@@ -512,6 +513,19 @@ fn rerun_names_the_command_that_continues_a_paused_backfill() {
     };
     assert!(change(BackfillChange::Resume(paused.position, plan.runs)).contains("wait for it"));
     assert!(change(BackfillChange::Pause).ends_with(&advice("")));
+}
+
+#[test]
+fn run_on_a_node_that_has_followed_a_recovery_may_have_run() {
+    let mut cluster = night(&[daily("job", 13)]);
+    let (execution, at) = (cluster.order("job").0.execution, cluster.bench.now.wall);
+    cluster.apply(Command::Started { execution, at });
+    cluster.recover(HOUR);
+    for (node, id) in cluster.bench.nodes.iter_mut().zip(77..) {
+        node.id = NodeId(id);
+    }
+    cluster.bench.pass(MINUTE);
+    assert_eq!(cluster.bench.step().lost[0].1.reason, MAY_HAVE_RUN);
 }
 
 #[test]
