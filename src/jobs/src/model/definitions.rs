@@ -319,6 +319,11 @@ pub struct Progress {
     #[doc(hidden)]
     #[serde(default, rename = "open_times@2")]
     pub open_times: Option<(Wall, Wall)>,
+    /// The times of `@at` and `@after` that have run under the name, also if no job has it. Empty
+    /// below level 12.
+    #[doc(hidden)]
+    #[serde(default, rename = "past_times@2", skip_serializing_if = "Vec::is_empty")]
+    pub past_times: Vec<Wall>,
 }
 
 impl Role {

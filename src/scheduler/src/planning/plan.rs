@@ -5,6 +5,7 @@
 //! | [`owners`] | which owner an item gets, and what is pruned |
 //! | [`edits`] | the edits in the order in which they can be saved, and the state after them |
 //! | [`restore`], [`undo`] | the plans that bring back a backup, and that take changes back |
+//! | `past_times` | the times of `@at` and `@after` that a restore brings back |
 //! | [`warnings`] | what a plan loses or breaks besides its edits |
 //! | `times` | the future runs of a job |
 //! | [`runs`] | the runs that appear, vanish or move |
@@ -17,6 +18,7 @@
 pub mod collisions;
 pub mod edits;
 pub mod owners;
+mod past_times;
 pub mod placements;
 pub mod restore;
 pub mod runs;

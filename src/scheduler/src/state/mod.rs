@@ -58,7 +58,7 @@ pub mod moved_runs;
 mod node_turns;
 mod old_leases;
 pub mod parts;
-mod past_times;
+pub(crate) mod past_times;
 mod queries;
 mod reasons;
 pub mod run_command;

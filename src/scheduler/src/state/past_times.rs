@@ -12,7 +12,7 @@ use crate::time::{TICK, Wall};
 const NAMES_KEPT: usize = 4_096;
 
 /// The most times of `@at` and `@after` that are remembered for one name.
-const SINGLE_TIMES_MAX: usize = 16;
+pub(crate) const SINGLE_TIMES_MAX: usize = 16;
 
 /// The times that have run, of jobs that were deleted, renamed or given another schedule. A job
 /// holds its periods itself unless it is an interval, which they must not hold up.
@@ -64,6 +64,17 @@ impl PastTimes {
         if !times.is_empty() {
             self.edit(&job.spec.name, job.cursor, |record| record.add_single_times(times));
         }
+    }
+
+    /// Adds the single times of a backup to a name. Those that it already has are kept first.
+    pub(super) fn restore_single_times(&mut self, name: &JobName, times: &[Wall]) {
+        let Some(&last) = times.iter().max() else { return };
+        let cursor = self.0.get(name).map_or(last, |record| record.cursor.max(last));
+        self.edit(name, cursor, |record| {
+            let own = std::mem::take(&mut record.single_times);
+            record.add_single_times(times);
+            record.add_single_times(&own);
+        });
     }
 
     /// Returns the times of `@at` and `@after` that are remembered for a name.

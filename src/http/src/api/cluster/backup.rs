@@ -190,6 +190,11 @@ enum Line<'a> {
         /// The number of times that its backfill has not begun.
         backfill_times: Option<usize>,
     },
+    /// The times of `@at` and `@after` that have run under a name, which no job may have now.
+    PastTimes {
+        job: &'a str,
+        times: Vec<String>,
+    },
     Execution(Box<ExecutionView<'a>>),
     /// An entry of the audit log.
     Change(Box<AuditEntryView<'a>>),
@@ -374,6 +379,10 @@ async fn write_jobs(asked: &ApiCall, state: &State, to: &mut Writer) -> Result<(
         if let Some(line) = Line::unfinished(state, job) {
             to.line(&line).await?;
         }
+    }
+    for (job, times) in whole.past_times(&asked.caller.role) {
+        let times = times.iter().map(ToString::to_string).collect();
+        to.line(&Line::PastTimes { job: job.as_str(), times }).await?;
     }
     Ok(())
 }

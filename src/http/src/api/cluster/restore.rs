@@ -156,6 +156,7 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
             report.refusal(&content, strict, !is_report).map_or(Ok(()), Err)?;
             report.plan = is_dry.then(|| plan::Report::of(&state, &restore.plan, &placements));
             content.add_sources(&mut restore, &whole, &role);
+            restore.plan.add_past_times(&content.past_times, &whole, &role);
             let transaction = Transaction::of(&restore.plan).map_err(ApiError::BadRequest)?;
             Ok::<_, ApiError>((report, restore.plan, transaction))
         };
@@ -271,6 +272,10 @@ async fn read(
     let mut content = slot.run(parse).await??;
     if !selected.is_empty() {
         content.select(&state, selected)?;
+    }
+    if report.dry_run {
+        // Their edits would appear in the plan that is shown.
+        content.past_times.clear();
     }
     let role = &asked.caller.role;
     if role.is_of_teams() {

@@ -174,6 +174,18 @@ impl State {
         self.incidents.past_times.keep_single_times(job, &times);
     }
 
+    /// Remembers the times of `@at` and `@after` that this entry has brought from a backup.
+    pub(super) fn restore_single_times(&mut self, turn: &Turn) {
+        if self.level < Level::KEPT_TIMES {
+            return;
+        }
+        for Edit { after, progress, .. } in &turn.edits {
+            if let (Definition::Job(name, _), Some(progress)) = (&after.definition, progress) {
+                self.incidents.past_times.restore_single_times(name, &progress.past_times);
+            }
+        }
+    }
+
     pub(super) fn toggle_job(
         &mut self,
         turn: &mut Turn,

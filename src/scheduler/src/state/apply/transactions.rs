@@ -41,6 +41,7 @@ impl State {
                 false => Err(Reject::Changed),
             })
         })?;
+        self.restore_single_times(turn);
         self.await_restored_leases(turn);
         self.continue_restored(turn);
         self.catch_up(turn);

@@ -8,6 +8,7 @@
 //! anchor whatever the others have done.
 
 use crate::id::JobName;
+use crate::model::access::Role;
 use crate::model::job::{Job, JobSpec};
 use crate::schedule::Schedule;
 use crate::state::State;
@@ -108,10 +109,23 @@ impl State {
         self.single_rules(spec, words).into_iter().map(|(at, _)| at).collect()
     }
 
+    /// Returns the names within `role` under which times of `@at` and `@after` are remembered, each
+    /// with these times. A backup has them, because the jobs themselves no longer do.
+    #[doc(hidden)]
+    pub fn past_times(&self, role: &Role) -> Vec<(&JobName, &[Wall])> {
+        let names = self.incidents.past_times.0.keys().filter(|it| self.covers_name(role, it));
+        let all = names.map(|name| (name, self.past_times_of(name)));
+        all.filter(|(_, times)| !times.is_empty()).collect()
+    }
+
+    /// Returns the times of `@at` and `@after` that are remembered for a name.
+    pub(crate) fn past_times_of(&self, name: &JobName) -> &[Wall] {
+        self.incidents.past_times.single_times(name)
+    }
+
     /// Returns whether a run for the time `at` is remembered for `name` or the name in `spec`.
     fn has_run_under(&self, name: &JobName, spec: &JobSpec, at: Wall) -> bool {
-        let past = &self.incidents.past_times;
-        past.single_times(name).contains(&at) || past.single_times(&spec.name).contains(&at)
+        self.past_times_of(name).contains(&at) || self.past_times_of(&spec.name).contains(&at)
     }
 
     /// Returns the times of a job's `@after` in whose windows `stamp` lies.

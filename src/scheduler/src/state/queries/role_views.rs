@@ -30,6 +30,14 @@ impl State {
         }
     }
 
+    /// Returns whether a role applies to the job with this name, or to every job that may get it.
+    pub(crate) fn covers_name(&self, role: &Role, name: &JobName) -> bool {
+        match self.job(name) {
+            Some(job) => role.covers(&job.spec),
+            None => role.covers(&outline(name, Vec::new()).spec),
+        }
+    }
+
     /// Returns whether a role may read an item, and the present one of the same name.
     pub fn shows(&self, role: &Role, item: &Item) -> bool {
         if let Definition::Job(job, _) | Definition::Pause(Scope::Job(job), _) = &item.definition {

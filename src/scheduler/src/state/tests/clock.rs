@@ -1,6 +1,7 @@
 //! Tests of changes of the cluster's clock and default time zone.
 
 mod dates;
+mod restored_times;
 
 use super::*;
 use crate::dispatch::timing::first_after;

@@ -21,6 +21,7 @@ use cronclave_jobs::model::teams::TEAMS_MAX;
 use cronclave_jobs::model::{json, valid};
 use cronclave_net::trust::Vault;
 use cronclave_schedule::id::JobName;
+use cronclave_schedule::values;
 use cronclave_scheduler::planning::plan::restore::{Backup, Restore, SavedJob};
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command::ClusterRule;
@@ -45,6 +46,8 @@ pub(super) struct Content {
     /// The settings that this cluster cannot use, with the reasons.
     pub(super) unusable: Vec<(Key, String)>,
     pub(super) unfinished: Vec<Unfinished>,
+    /// The times of `@at` and `@after` that have run under each name.
+    pub(super) past_times: BTreeMap<JobName, Vec<Wall>>,
     /// The ids of the clusters that the cluster of the backup has replaced.
     pub(super) predecessors: Vec<String>,
     /// The time of the backup; `None` for a list of jobs.
@@ -124,6 +127,7 @@ impl Content {
     /// If one of them is not valid, or not in the file.
     pub(super) fn select(&mut self, state: &State, jobs: &[JobName]) -> Result<(), ApiError> {
         self.unusable.clear();
+        self.past_times.retain(|job, _| jobs.contains(job));
         self.unfinished.retain(|it| jobs.iter().any(|job| it.job() == Some(job)));
         self.invalid_jobs.retain(|it| jobs.iter().any(|job| job.as_str() == it.job));
         if let Some(InvalidJob { reason, .. }) = self.invalid_jobs.first() {
@@ -193,6 +197,11 @@ impl Content {
             }
             "node" | "unfinished" => {
                 self.unfinished.extend(Unfinished::of_line(value));
+                return Ok(());
+            }
+            "past_times" => {
+                let (job, times) = past_times(value).ok_or_else(|| unreadable(key, value))?;
+                self.past_times.insert(job, times);
                 return Ok(());
             }
             "predecessor" => {
@@ -283,6 +292,12 @@ fn saved_job(
         },
     };
     Ok((saved, warnings))
+}
+
+fn past_times(value: &Value) -> Option<(JobName, Vec<Wall>)> {
+    let job = JobName::new(value["job"].as_str()?).ok()?;
+    let times = texts(value, "times")?.into_iter().map(|it| values::time(&it, None).ok());
+    Some((job, times.collect::<Option<_>>()?))
 }
 
 fn secret(value: &Value) -> Option<Definition> {
