@@ -71,6 +71,12 @@ impl Work {
             let later = local_text(state, &job.spec, later);
             let reason = format!("the run for {later} takes its place, by the window of @after");
             work.add_repeat(Repetition::of_run(reason), terms);
+        } else if time.records.is_empty()
+            && state.has_run_before_deletion(&job.spec.name, time.account.time)
+            && !state.may_have_run(job, time)
+        {
+            let reason = "the job has run for this time before its history was deleted";
+            work.add_repeat(Repetition::of_run(reason.to_owned()), terms);
         }
         let (request, declared) = (&mut work.rest.request, &job.spec.rules().params);
         if work.rest.round.is_none() {
