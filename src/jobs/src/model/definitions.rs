@@ -302,7 +302,7 @@ pub struct Progress {
     pub anchor: Option<Wall>,
     /// Whether the job runs once now, because it was due in the meantime.
     pub catches_up: bool,
-    /// The last decided time of a new job, whose later ones may have run in a lost cluster.
+    /// The last decided time in a backup. The later ones may have run in a lost cluster.
     #[doc(hidden)]
     #[serde(default, rename = "cursor@2")]
     pub cursor: Option<Wall>,

@@ -104,7 +104,7 @@ fn own_zone(state: &State, spec: &JobSpec) -> Zone {
 }
 
 /// Returns a time in RFC 3339, with the offset of the job's time zone.
-pub(super) fn local_text(state: &State, spec: &JobSpec, time: Wall) -> String {
+pub(crate) fn local_text(state: &State, spec: &JobSpec, time: Wall) -> String {
     // Every order asks for this, so the schedule is parsed only if it can name another zone.
     let has_prefix = !Schedule::prefix_zones(&spec.schedule, &spec.name).is_empty();
     let zone = if has_prefix { time_zone_of(state, spec) } else { own_zone(state, spec) };

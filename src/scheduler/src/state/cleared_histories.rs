@@ -11,6 +11,21 @@ use crate::time::Wall;
 /// The number of names without a job that are remembered, at least.
 const DELETED_NAMES_KEPT: usize = 4_096;
 
+/// Returns the oldest of too many `names` that none of `jobs` has. `entry` gives the age of one.
+pub(super) fn names_to_forget<T>(
+    names: &OrdMap<JobName, T>,
+    entry: impl Fn(&T) -> LogIndex,
+    jobs: &OrdMap<JobName, Arc<Job>>,
+) -> Vec<JobName> {
+    if names.len() < jobs.len() + 2 * DELETED_NAMES_KEPT {
+        return Vec::new();
+    }
+    let gone = names.iter().filter(|(name, _)| !jobs.contains_key(*name));
+    let mut gone = Vec::from_iter(gone.map(|(name, it)| (entry(it), name)));
+    gone.sort();
+    gone.into_iter().rev().skip(DELETED_NAMES_KEPT).map(|(_, name)| name.clone()).collect()
+}
+
 /// The entry and the time of the last deletion of a history, with or without its job, by name. The
 /// name of an existing job is never forgotten.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -26,13 +41,8 @@ impl ClearedHistories {
     ) {
         let last = self.0.entry(name.clone()).or_insert((index, at));
         *last = (last.0.max(index), last.1.max(at));
-        if self.0.len() >= jobs.len() + 2 * DELETED_NAMES_KEPT {
-            let gone = self.0.iter().filter(|(name, _)| !jobs.contains_key(*name));
-            let mut gone = Vec::from_iter(gone.map(|(name, it)| (it.0, name.clone())));
-            gone.sort();
-            for (_, name) in gone.iter().rev().skip(DELETED_NAMES_KEPT) {
-                self.0.remove(name);
-            }
+        for name in names_to_forget(&self.0, |it| it.0, jobs) {
+            self.0.remove(&name);
         }
     }
 

@@ -5,14 +5,17 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, LogIndex};
+use crate::model::job::Job;
 use crate::model::nodes::LostServers;
 use crate::model::pause_scope::Scope;
 use crate::state::capacity::pauses::Pause;
 use crate::state::catalog::job_times::moved;
-use crate::state::cleared_histories::ClearedHistories;
+use crate::state::cleared_histories::{ClearedHistories, names_to_forget};
+use crate::state::collections::under;
 use crate::state::old_leases::OldLeases;
 use crate::state::past_times::PastTimes;
 use crate::time::Wall;
@@ -96,7 +99,7 @@ impl Incidents {
 }
 
 /// Gives the entry of a job its new name. What a deleted job has left under that name is dropped.
-pub(super) fn move_entry<K: Clone + Ord, T>(map: &mut BTreeMap<K, T>, from: &K, to: &K) {
+fn move_entry<K: Clone + Ord, T>(map: &mut BTreeMap<K, T>, from: &K, to: &K) {
     let entry = map.remove(from);
     map.remove(to);
     map.extend(entry.map(|it| (to.clone(), it)));
@@ -181,14 +184,62 @@ pub(crate) struct Gap {
     /// After a restore, the period of the times that were open at the backup. Empty below level 12.
     #[serde(default, rename = "planned@2")]
     pub(super) planned: BTreeMap<JobName, (Wall, Wall)>,
-    /// The times for which each child job had still to follow a run that was open or lost. For
-    /// a root job, the remaining times of its backfill, which its own schedule may never have had.
+    /// The times for which each job had still to follow a run that was open or lost, or to be
+    /// called. For a root job, also the remaining times of its backfill, which its own schedule may
+    /// never have had.
     /// Empty after a restore, and below level 12.
     #[serde(default, rename = "followers@2")]
     pub(super) followers: Arc<BTreeMap<JobName, BTreeSet<Wall>>>,
+    /// The names whose jobs belong to it whenever they were created, each with the entry that has
+    /// added it: those of its deleted and renamed jobs, and of jobs that existed before their
+    /// restore. Empty below level 12.
+    #[serde(default, rename = "names@2")]
+    pub(super) names: OrdMap<JobName, LogIndex>,
 }
 
 impl Gap {
+    /// Returns whether the lost cluster had this job, or one with its name.
+    pub(super) fn covers(&self, job: &Job) -> bool {
+        self.jobs.contains(&job.created) || self.names.contains_key(&job.spec.name)
+    }
+
+    /// Lets it cover each job with this name, and forgets the oldest of too many unused names.
+    pub(super) fn add_name(
+        &mut self,
+        name: &JobName,
+        index: LogIndex,
+        jobs: &OrdMap<JobName, Arc<Job>>,
+    ) {
+        self.names.insert(name.clone(), index);
+        for name in names_to_forget(&self.names, |it| *it, jobs) {
+            self.names.remove(&name);
+            self.planned.remove(&name);
+            Arc::make_mut(&mut self.followers).remove(&name);
+        }
+    }
+
+    /// Returns it without the names that have none of these prefixes.
+    pub(super) fn under(&self, prefixes: &[String]) -> Self {
+        fn part<T: Clone>(all: &BTreeMap<JobName, T>, prefix: &str) -> Vec<(JobName, T)> {
+            let own = all.range(JobName::bound(prefix)..);
+            let own = own.take_while(|(name, _)| name.as_str().starts_with(prefix));
+            own.map(|(name, it)| (name.clone(), it.clone())).collect()
+        }
+        Self {
+            jobs: self.jobs.clone(),
+            planned: prefixes.iter().flat_map(|it| part(&self.planned, it)).collect(),
+            followers: Arc::new(prefixes.iter().flat_map(|it| part(&self.followers, it)).collect()),
+            names: under(&self.names, prefixes),
+            ..*self
+        }
+    }
+
+    /// Extends the period that a job had still to run.
+    pub(super) fn add_planned(&mut self, job: JobName, (first, last): (Wall, Wall)) {
+        let own = self.planned.entry(job).or_insert((first, last));
+        *own = (own.0.min(first), own.1.max(last));
+    }
+
     /// Returns whether it follows a backup, whose jobs come without their history.
     pub(super) fn is_restore(&self) -> bool {
         *self.jobs.start() != LogIndex::default()

@@ -149,7 +149,7 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
             }
             let extent = if continues { Extent::Cluster } else { Extent::Jobs };
             content.backup.await_leases(&mut restore.plan, extent);
-            report.describe(&state, &content, &restore, &role);
+            report.describe(&state, &content, &restore, &role, catches_up);
             let placements = placements::compare(&state, &restore.plan, &role);
             report.warn_of(&placements);
             // Scripts for Dkron often look only at the status.
@@ -351,9 +351,17 @@ async fn read_file(
 
 impl Report {
     /// Writes the result of each job and setting of the file.
-    fn describe(&mut self, state: &State, content: &Content, restore: &Restore, role: &Role) {
+    fn describe(
+        &mut self,
+        state: &State,
+        content: &Content,
+        restore: &Restore,
+        role: &Role,
+        catches_up: bool,
+    ) {
         let Restore { plan, left_out, settings, .. } = restore;
         let differences = content.backup.warnings(plan, role);
+        let times = content.backup.times_not_restored(plan, catches_up);
         let key = |job: &JobName| Key { kind: DefinitionKind::Job, name: job.to_string() };
         let edits: BTreeMap<&JobName, &Edit> =
             plan.edits.iter().filter_map(|edit| Some((&edit.after.job()?.name, edit))).collect();
@@ -370,7 +378,7 @@ impl Report {
             let progress = edit.and_then(|edit| edit.progress.as_ref());
             let caught_up = progress.is_some_and(|progress| progress.catches_up);
             let warnings = content.warnings.get(name).into_iter().chain(differences.get(name));
-            let warnings = warnings.flatten().cloned().collect();
+            let warnings = warnings.flatten().chain(times.get(name)).cloned().collect();
             JobResult { job: name.to_string(), result, caught_up, error: None, warnings }
         });
         let invalid = content.invalid_jobs.iter().map(|it| JobResult::failed(&it.job, &it.reason));

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::edits::{Plan, differences};
-use crate::dispatch::timing::Schedules;
+use crate::dispatch::timing::{Schedules, local_text};
 use crate::id::JobName;
 use crate::model::access::Role;
 use crate::model::definitions::{
@@ -72,6 +72,11 @@ impl SavedJob {
     /// Returns a job that has never run.
     pub fn new(spec: Arc<JobSpec>) -> Self {
         Self { spec, counts: Counts::default(), anchor: None, cursor: None, open_times: None }
+    }
+
+    /// Returns a job of the cluster with the scheduled times that it had in the backup.
+    fn continued(&self, job: &Job) -> Job {
+        Job { anchor: self.anchor.map_or(job.anchor, |it| it.min(job.anchor)), ..job.clone() }
     }
 
     /// Sets how far the job had come: all its times up to `ended` had ended, and those up to
@@ -248,8 +253,8 @@ impl Backup {
         }
     }
 
-    /// Plans the restore for a client with `role`. With `catches_up`, each new job that was due
-    /// since the backup runs once.
+    /// Plans the restore for a client with `role`. With `catches_up`, each new or unused job that
+    /// was due since the backup runs once.
     ///
     /// # Errors
     /// If a schedule or the time zone is not valid.
@@ -271,7 +276,10 @@ impl Backup {
         }
         let mut settings = wanted.len();
         let mut edits = differences(state, wanted);
-        edits.extend(self.jobs.values().filter_map(|job| edit_of(state, job)));
+        edits.extend(self.jobs.values().filter_map(|saved| {
+            let job = state.job(&saved.spec.name).filter(|_| saved.cursor.is_some());
+            edit_of(state, saved, job.is_some_and(|it| self.adds_gap(state, it)))
+        }));
         loop {
             let mut plan = Plan::empty(state, now);
             plan.make(edits, role)?;
@@ -292,7 +300,7 @@ impl Backup {
         }
     }
 
-    /// Lets the new jobs of `plan` continue where the backup ends, if it is of another cluster.
+    /// Lets the jobs of `plan` continue where the backup ends, if it is of another cluster.
     /// That one may have run their times since.
     #[doc(hidden)]
     pub fn continue_in(&self, plan: &mut Plan) {
@@ -301,7 +309,12 @@ impl Backup {
             return;
         }
         let takes_all = plan.after.level() >= Level::RECORDED_WORK;
-        for edit in plan.edits.iter_mut().filter(|edit| edit.before.job().is_none()) {
+        let before = &plan.before;
+        let needs_gap = |edit: &&mut Edit| {
+            let job = edit.before.job().and_then(|spec| before.job(&spec.name));
+            job.is_none_or(|it| self.adds_gap(before, it))
+        };
+        for edit in plan.edits.iter_mut().filter(needs_gap) {
             let job = edit.after.job();
             let Some(saved) = job.and_then(|spec| self.jobs.get(&spec.name)) else { continue };
             let open_times = saved.open_times.filter(|_| takes_all);
@@ -311,6 +324,61 @@ impl Backup {
                 (progress.cursor, progress.open_times) = (saved.cursor, open_times);
             }
         }
+    }
+
+    /// Returns a warning for each job that was due since the backup, and that cannot continue from
+    /// there or catch up, because it is in use in this cluster.
+    #[doc(hidden)]
+    pub fn times_not_restored(&self, plan: &Plan, catches_up: bool) -> BTreeMap<JobName, String> {
+        let Plan { before, after, edits, now, .. } = plan;
+        if !self.is_foreign_to(before) {
+            return BTreeMap::new();
+        }
+        let caught_up =
+            edits.iter().filter(|it| it.progress.as_ref().is_some_and(|it| it.catches_up));
+        let caught_up = BTreeSet::from_iter(caught_up.filter_map(|it| Some(&it.after.job()?.name)));
+        let warning = |(name, saved): (&JobName, &SavedJob)| {
+            let (old, job) = (before.job(name)?, after.job(name)?);
+            let due = next_after(after, &saved.continued(job), saved.cursor?);
+            let due =
+                due.filter(|due| due <= now && !job.spec.disabled && !caught_up.contains(name));
+            let due = local_text(after, &job.spec, due?);
+            let text = if before.level() < Level::RECORDED_WORK {
+                format!(
+                    "it exists already, so its times from {due} on are not caught up, and can run \
+                     again without --lost: check first whether the old cluster has run them"
+                )
+            } else if catches_up && after.pauses().of(&job.spec).is_none() {
+                format!(
+                    "it is in use here, so --catch-up does not run it: check its times from {due} \
+                     on, and run the missing ones with job run --for TIME --lost"
+                )
+            } else if !before.is_unused(old) && self.adds_gap(before, old) {
+                format!(
+                    "it is in use here, so reports may not list its times from {due} on: the old \
+                     cluster may have run them, and those without a record need --lost"
+                )
+            } else {
+                return None;
+            };
+            Some((name.clone(), text))
+        };
+        self.jobs.iter().filter_map(warning).collect()
+    }
+
+    /// Returns whether the backup is known to be of another cluster than `state`.
+    fn is_foreign_to(&self, state: &State) -> bool {
+        !self.cluster.is_empty() && state.cluster().is_none_or(|id| id.to_string() != self.cluster)
+    }
+
+    /// Returns whether a job that exists needs a gap for the work of the backup's cluster. It has
+    /// one if it was there when this cluster replaced that one.
+    fn adds_gap(&self, state: &State, job: &Job) -> bool {
+        let mut replaced = state.access().predecessors.clusters();
+        state.level() >= Level::RECORDED_WORK
+            && self.is_foreign_to(state)
+            && (state.in_doubt_until(job).is_none()
+                || replaced.all(|id| id.to_string() != self.cluster))
     }
 
     /// Lets the jobs of `plan` wait for the leases that the backup's cluster may have granted. If
@@ -385,9 +453,9 @@ impl Backup {
         }
     }
 
-    /// Marks the new jobs that were due since the backup, outside of a pause.
+    /// Marks the new and the unused jobs that were due since the backup, outside of a pause.
     fn catch_up(&self, plan: &mut Plan) {
-        let Plan { after, edits, now, .. } = plan;
+        let Plan { before, after, edits, now, .. } = plan;
         let ended: Vec<_> = self.settings.iter().filter_map(|it| ended_pause(it, *now)).collect();
         let was_due = |job: &Job| {
             let paused =
@@ -396,19 +464,29 @@ impl Backup {
             let from = paused.map(|(_, until)| *until).fold(cursor, Wall::max);
             next_after(after, job, from).filter(|due| due <= now)
         };
-        for edit in edits.iter_mut().filter(|edit| edit.before.job().is_none()) {
+        for edit in edits {
             let Some(job) = edit.after.job().and_then(|spec| after.job(&spec.name)) else {
                 continue;
             };
+            let Some(saved) = self.jobs.get(&job.spec.name) else { continue };
+            let old = before.job(&job.spec.name);
+            if old.is_some_and(|it| !self.adds_gap(before, it) || !before.is_unused(it)) {
+                continue;
+            }
+            let job = &if old.is_some() { saved.continued(job) } else { Job::clone(job) };
             let may_run = !job.spec.disabled && after.pauses().of(&job.spec).is_none();
             let Some(first) = was_due(job).filter(|_| may_run) else { continue };
-            let progress = edit.progress.get_or_insert_default();
-            progress.catches_up = true;
             // The run counts for a scheduled time, so that no rerun offers that one again.
             let last = Schedules::default().before(after, job, *now + TICK);
             let time = last
                 .filter(|_| !job.spec.rules().depends_on_past)
                 .map_or(first, |it| it.max(first));
+            // The leader may start that time by itself before the restore is saved.
+            if old.is_some_and(|it| it.cursor < time) {
+                continue;
+            }
+            let progress = edit.progress.get_or_insert_default();
+            progress.catches_up = true;
             progress.catches_up_for = (after.level() >= Level::RECORDED_WORK).then_some(time);
         }
     }
@@ -464,7 +542,8 @@ pub fn ended_pause(setting: &Definition, now: Wall) -> Option<(&Scope, Wall)> {
 }
 
 /// Returns the edit that restores a job, unless the cluster already has all of it.
-fn edit_of(state: &State, SavedJob { spec, counts, anchor, .. }: &SavedJob) -> Option<Edit> {
+fn edit_of(state: &State, saved: &SavedJob, needs_gap: bool) -> Option<Edit> {
+    let SavedJob { spec, counts, anchor, .. } = saved;
     let after = Item::from(Arc::clone(spec));
     let is_behind = |job: &Arc<Job>| {
         job.success_count < counts.successes
@@ -473,7 +552,7 @@ fn edit_of(state: &State, SavedJob { spec, counts, anchor, .. }: &SavedJob) -> O
             || job.last_error < counts.last_error
             || (job.status == JobStatus::Untriggered && counts.status != job.status)
     };
-    if state.job(&spec.name).is_some_and(|job| job.spec == *spec && !is_behind(job)) {
+    if !needs_gap && state.job(&spec.name).is_some_and(|job| job.spec == *spec && !is_behind(job)) {
         return None;
     }
     let mut progress = Progress::default();

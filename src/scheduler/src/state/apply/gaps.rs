@@ -7,10 +7,14 @@
 //! **Invariants**
 //! - Work in doubt never starts, and neither does a retry, a step or a child job that follows it.
 //!   Only a client can run it again.
+//! - The doubt belongs to the name of a job, so it outlasts a deletion and a rename.
 //! - A result that a node still has is recorded.
 
+use std::collections::btree_map::IntoKeys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+use imbl::OrdMap;
 
 use super::turn::Turn;
 use crate::history::change::Change;
@@ -23,7 +27,7 @@ use crate::model::run_values::Values;
 use crate::model::served_times::Served;
 use crate::state::State;
 use crate::state::flows::joins::{Ending, Join};
-use crate::state::incidents::{Gap, JUMP_MIN, MAY_HAVE_RUN, move_entry};
+use crate::state::incidents::{Gap, JUMP_MIN, MAY_HAVE_RUN};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
@@ -44,7 +48,8 @@ impl State {
         let ended = self.incidents.recovery.take_if(|_| stamp != Wall::default());
         let Some((from, index)) = ended else { return };
         let (jobs, followers) = (LogIndex::default()..=index, Arc::new(self.coming_followers()));
-        let mut gap = Gap { from, until: turn.stamp, jobs, planned: BTreeMap::new(), followers };
+        let (planned, names) = (BTreeMap::new(), OrdMap::new());
+        let mut gap = Gap { from, until: turn.stamp, jobs, planned, followers, names };
         self.stop_backfills(turn, &mut gap);
         for job in gap.planned.keys().chain(gap.followers.keys()) {
             gap.unfinished(job).for_each(|it| self.incidents.add_unknown(it.into_inner()));
@@ -69,8 +74,9 @@ impl State {
         self.follow_all(turn);
     }
 
-    /// Returns the times for which each job would follow a run that is open or can still report.
-    /// A join gets no record for these if it has one already, nor does a child in a rerun.
+    /// Returns the times for which each job would follow a run that is open or can still report,
+    /// or would be called. A join gets no record for these if it has one already, nor does a child
+    /// in a rerun, or a called job.
     fn coming_followers(&self) -> BTreeMap<JobName, BTreeSet<Wall>> {
         let mut followers = BTreeMap::<_, BTreeSet<_>>::new();
         if self.level < Level::RECORDED_WORK {
@@ -78,7 +84,12 @@ impl State {
         }
         for execution in self.open().chain(self.runs.lost().values()) {
             let request = execution.course.request.as_deref();
-            if execution.course.step.is_some() || request.is_some_and(|it| it.is_without_children) {
+            if execution.course.step.is_some() {
+                continue;
+            }
+            let mut add = |job| followers.entry(job).or_default().extend(execution.times());
+            self.coming_calls(execution).for_each(&mut add);
+            if request.is_some_and(|it| it.is_without_children) {
                 continue;
             }
             let inherited = execution.course.lineage.iter().flat_map(|it| &it.spared);
@@ -86,44 +97,77 @@ impl State {
             let spared = BTreeSet::from_iter(spared);
             let all = self.with_descendants([&execution.job].into_iter());
             for job in all.into_iter().filter(|it| *it != execution.job && !spared.contains(it)) {
-                followers.entry(job).or_default().extend(execution.times());
+                self.all_calls(&job).chain([job.clone()]).for_each(&mut add);
             }
         }
         followers
     }
 
-    /// Lets the jobs that this entry has restored continue where their backup ends.
+    /// Returns the jobs that the unfinished steps of a run call, directly or not.
+    fn coming_calls(&self, execution: &Execution) -> IntoKeys<JobName, JobName> {
+        let Some(run) = &execution.course.workflow else { return self.all_calls(&execution.job) };
+        let steps = run.iter().filter(|it| !it.1.status.has_ended()).map(|it| it.0);
+        self.called_by(&execution.job, steps).into_keys()
+    }
+
+    /// Returns the jobs that a job calls, directly or not.
+    fn all_calls(&self, job: &JobName) -> IntoKeys<JobName, JobName> {
+        let steps = self.job(job).map(|it| it.spec.rules().steps.all()).unwrap_or_default();
+        self.called_by(job, steps).into_keys()
+    }
+
+    /// Lets the jobs that this entry has restored continue where their backup ends. A job that has
+    /// been in use here keeps its position, and only gets the gap.
     pub(super) fn continue_restored(&mut self, turn: &mut Turn) {
         let has_open_times = self.level >= Level::RECORDED_WORK;
         let (mut moved, mut planned, mut latest) = (Vec::new(), BTreeMap::new(), None);
+        let (mut names, mut first) = (OrdMap::new(), None);
         for edit in &turn.edits {
-            let job = edit.after.job().and_then(|spec| self.job(&spec.name));
-            let job = job.filter(|job| job.created == turn.index);
-            let (Some(job), Some(progress)) = (job, &edit.progress) else { continue };
+            let (Some(spec), Some(progress)) = (edit.after.job(), &edit.progress) else { continue };
             let Some(cursor) = progress.cursor else { continue };
+            if has_open_times {
+                self.update_times(&spec.name);
+            }
+            let Some(mut job) = self.job(&spec.name).map(|it| Job::clone(it)) else { continue };
+            let (is_new, anchor) = (job.created == turn.index, job.anchor);
+            if !is_new && !has_open_times {
+                continue;
+            }
+            let is_unused = is_new || self.is_unused(&job);
+            if !is_new {
+                names.insert(spec.name.clone(), turn.index);
+                job.anchor =
+                    progress.anchor.filter(|_| is_unused).map_or(anchor, |it| it.min(anchor));
+            }
             let (open, mut earlier) = (progress.open_times, None);
             // A disabled job has no later times, but a run of it can have been active.
             let has_times = !job.spec.is_child() && (!job.spec.disabled || open.is_some());
             if cursor < job.cursor && has_times {
                 // A job that was restored before can be behind its anchor without an open time.
                 earlier = (cursor < job.anchor).then_some((cursor + TICK, job.anchor));
-                let served = self.served_in_backup(job, cursor);
-                moved.push(Job { cursor, served, ..Job::clone(job) });
+                first = Some(first.map_or(cursor, |it| cursor.min(it)));
+                if is_unused {
+                    (job.served, job.cursor) = (self.served_in_backup(&job, cursor), cursor);
+                    job.ask_next();
+                    moved.push(job);
+                }
+            } else if job.anchor < anchor && (job.spec.is_child() || job.spec.disabled) {
+                // A report begins at the anchor.
+                moved.push(job);
             }
             if has_open_times {
                 latest = latest.max(Some(cursor.min(turn.stamp)));
                 let period = open.into_iter().chain(earlier);
                 let period = period.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
-                planned.extend(period.map(|it| (job.spec.name.clone(), it)));
+                planned.extend(period.map(|it| (spec.name.clone(), it)));
             }
         }
         // Jobs without times of their own need a gap too, since they come without their history.
-        let Some(from) = moved.iter().map(|job| job.cursor).min().or(latest) else { return };
+        let Some(from) = first.or(latest) else { return };
         let jobs = turn.index..=turn.index;
         let followers = Arc::default();
-        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned, followers });
-        for mut job in moved {
-            job.ask_next();
+        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned, followers, names });
+        for job in moved {
             self.store_job(turn, Arc::new(job));
         }
     }
@@ -141,11 +185,27 @@ impl State {
         served
     }
 
-    /// Renames a job in the periods that the gaps have for single jobs.
-    pub(super) fn rename_in_gaps(&mut self, from: &JobName, to: &JobName) {
-        for gap in &mut self.incidents.gaps {
-            move_entry(&mut gap.planned, from, to);
-            move_entry(Arc::make_mut(&mut gap.followers), from, to);
+    /// Lets the gaps of a job that loses its name cover the next job with that name.
+    pub(super) fn keep_name_in_gaps(&mut self, turn: &Turn, job: &Job) {
+        if self.level >= Level::RECORDED_WORK {
+            for gap in self.incidents.gaps.iter_mut().filter(|it| it.covers(job)) {
+                gap.add_name(&job.spec.name, turn.index, self.catalog.jobs());
+            }
+        }
+    }
+
+    /// Adds what the gaps have for a job to its new name. The old name keeps it too.
+    pub(super) fn rename_in_gaps(&mut self, turn: &Turn, job: &Job, to: &JobName) {
+        self.keep_name_in_gaps(turn, job);
+        let from = &job.spec.name;
+        for gap in self.incidents.gaps.iter_mut().filter(|it| it.names.contains_key(from)) {
+            gap.add_name(to, turn.index, self.catalog.jobs());
+            if let Some(period) = gap.planned.get(from).copied() {
+                gap.add_planned(to.clone(), period);
+            }
+            if let Some(times) = gap.followers.get(from).cloned() {
+                Arc::make_mut(&mut gap.followers).entry(to.clone()).or_default().extend(times);
+            }
         }
     }
 
@@ -155,7 +215,11 @@ impl State {
         // Each restore of single jobs has a gap, which must not push out that of other jobs.
         if self.level >= Level::RECORDED_WORK {
             let created = BTreeSet::from_iter(self.jobs().map(|job| job.created));
-            self.incidents.gaps.retain(|it| created.range(it.jobs.clone()).next().is_some());
+            let (jobs, has_room) = (self.catalog.jobs(), self.incidents.gaps.len() < GAPS_MAX);
+            self.incidents.gaps.retain(|it| {
+                created.range(it.jobs.clone()).next().is_some()
+                    || it.names.keys().any(|name| has_room || jobs.contains_key(name))
+            });
             most = GAPS_MAX;
         }
         let gaps = &mut self.incidents.gaps;
@@ -184,8 +248,8 @@ impl State {
         let has_children = backfill.plan.options.has_children || backfill.rerun.is_some();
         for name in self.with_descendants([job].into_iter()) {
             if has_children || name == *job {
-                let own = gap.planned.entry(name).or_insert((first, last));
-                *own = (own.0.min(first), own.1.max(last));
+                self.all_calls(&name).for_each(|it| gap.add_planned(it, (first, last)));
+                gap.add_planned(name, (first, last));
             }
         }
         // A rerun of a time without a record has the default parameters.

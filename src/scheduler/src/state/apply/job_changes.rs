@@ -148,6 +148,7 @@ impl State {
         turn.replace_source(name, self.source(name).cloned());
         let accounts = self.alerts.accounts().get(name).cloned();
         let job = self.remove_job(turn, name)?;
+        self.keep_name_in_gaps(turn, &job);
         self.release_alerts(turn.stamp, name, None);
         let waits = |execution: &&Arc<Execution>| execution.outcome == Outcome::Waiting;
         let waiting: Vec<Arc<Execution>> = self.open_of(&job).filter(waits).cloned().collect();

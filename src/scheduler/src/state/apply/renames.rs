@@ -47,6 +47,7 @@ impl State {
             linking.iter().filter(|it| it.name != *from && !it.rules().parents.contains(from));
         others.extend(further.cloned().map(Item::from));
         self.relink_runs(rename);
+        self.rename_in_gaps(turn, &old, to);
         self.rename_spared(turn, rename);
 
         for job in self.flows.parents_first(std::iter::once(from)) {
@@ -137,7 +138,6 @@ impl State {
     /// in the jumps of the clock, and in what an old cluster has left.
     fn relink_runs(&mut self, Rename { from, to }: Rename<'_>) {
         self.rename_in_old_leases(from, to);
-        self.rename_in_gaps(from, to);
         if self.level >= Level::KEPT_TIMES
             && let Some(job) = self.job(from).cloned()
         {

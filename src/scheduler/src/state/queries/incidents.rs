@@ -7,6 +7,7 @@ use crate::model::execution::Execution;
 use crate::model::job::Job;
 use crate::model::lineage::Purpose;
 use crate::model::nodes::LostServers;
+use crate::model::served_times::Served;
 use crate::state::State;
 use crate::state::incidents::{Correction, Gap};
 use crate::time::{TICK, Wall};
@@ -71,10 +72,21 @@ impl State {
         self.gaps_of(job).any(Gap::is_restore)
     }
 
+    /// Returns whether a job has neither run nor decided a scheduled time, so that a restore can
+    /// treat it as a new one.
+    pub(crate) fn is_unused(&self, job: &Job) -> bool {
+        job.served == Served::nothing(job.cursor)
+            && job.last_group.is_none()
+            && job.late.first().is_none()
+            && job.recent.schedules.is_empty()
+            && self.open_of(job).next().is_none()
+    }
+
     /// Returns the period of the times that were open in the backup of a restored job.
     pub(crate) fn open_at_backup(&self, job: &Job) -> Option<(Wall, Wall)> {
-        let mut restores = self.gaps_of(job).filter(|gap| gap.is_restore());
-        restores.find_map(|gap| gap.planned.get(&job.spec.name)).copied()
+        let restores = self.gaps_of(job).filter(|gap| gap.is_restore());
+        let all = restores.filter_map(|gap| gap.planned.get(&job.spec.name)).copied();
+        all.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
     }
 
     /// Returns the period of the open times that the cursor of a job does not show: those that it
@@ -118,7 +130,15 @@ impl State {
             // The times of a child or a called job are those of other runs, and can be older.
             let follows_others =
                 || job.spec.is_child() || self.jobs_linking(&job.spec.name).next().is_some();
-            let is_older = || gap.is_restore() || (time.records.is_empty() && follows_others());
+            // The record of a run that was lost before the gap may be gone.
+            let lacks_history = || {
+                !gap.jobs.contains(&job.created)
+                    || self.cleared_at(&job.spec.name) >= Some(gap.until)
+            };
+            let is_older = || {
+                gap.is_restore()
+                    || (time.records.is_empty() && (follows_others() || lacks_history()))
+            };
             let is_in_gap = at <= gap.until && (gap.from <= at || is_older());
             let is_newer = |it: &Execution| {
                 let decided = it.started_at.or(it.finished_at.filter(|_| it.mark().is_some()));
@@ -141,7 +161,7 @@ impl State {
     }
 
     pub(crate) fn gaps_of(&self, job: &Job) -> impl Iterator<Item = &Gap> {
-        self.gaps().iter().filter(|gap| gap.jobs.contains(&job.created))
+        self.gaps().iter().filter(|gap| gap.covers(job))
     }
 }
 

@@ -99,7 +99,7 @@ impl State {
     }
 
     /// Returns the names that these steps of `own` run, directly or not, each with a caller.
-    pub(super) fn called_by<'a>(
+    pub(in crate::state) fn called_by<'a>(
         &self,
         own: &JobName,
         steps: impl IntoIterator<Item = &'a Step>,

@@ -127,7 +127,6 @@ impl State {
             self.teams().get(team).is_some_and(|it| own.jobs_under(&it.prefixes).next().is_some())
         };
         state.capacity.retain(is_own, shows, has_jobs);
-        state.incidents.gaps = self.gaps().to_vec();
         state.incidents.old_leases = Arc::new(self.incidents.old_leases.only(shows, is_own));
         state.capacity.count_jobs_of(&own.capacity);
         state.alerts.retain(is_own, shows);
@@ -223,6 +222,10 @@ impl State {
         state.capacity.count_jobs_of(&own.capacity);
         let old_leases = self.incidents.old_leases.only(|job| is_own(job.as_str()), has_label);
         state.incidents.old_leases = Arc::new(old_leases);
+        // A plan needs these to ask for consent.
+        state.incidents.gaps = self.gaps().iter().map(|it| it.under(&prefixes)).collect();
+        state.incidents.cleared.0 = under(&self.incidents.cleared.0, &prefixes);
+        state.incidents.past_times.0 = under(&self.incidents.past_times.0, &prefixes);
         for execution in self.runs.lost().values().filter(|it| is_own(it.job.as_str())) {
             state.store_lost(Arc::clone(execution));
         }

@@ -3,6 +3,7 @@
 mod backfills;
 mod bad_days;
 mod doubt;
+mod doubt_by_name;
 mod edits;
 mod later_changes;
 mod links;

@@ -19,7 +19,7 @@ use crate::verdict::Verdict;
 
 impl Cluster {
     /// Continues from the present data, `later`. The processes that run still report.
-    fn recover(&mut self, later: Duration) {
+    pub(super) fn recover(&mut self, later: Duration) {
         let (index, command) =
             (self.bench.index(), Command::Refound { cluster: ClusterId(8), fork: None });
         let entry = Stamped { stamp: Wall::default(), id: None, command, by: None };
@@ -30,11 +30,11 @@ impl Cluster {
     }
 
     /// Returns what the report says about the night of a job.
-    fn reported(&self, job: &str) -> Verdict {
+    pub(super) fn reported(&self, job: &str) -> Verdict {
         self.reported_at(job, time(NIGHT))
     }
 
-    fn reported_at(&self, job: &str, at: Wall) -> Verdict {
+    pub(super) fn reported_at(&self, job: &str, at: Wall) -> Verdict {
         let state = &self.bench.state;
         let mut options = Options::new(at, at, state.default_zone(), Role::whole(Rank::Admin));
         (options.jobs, options.details) = (vec![job.to_owned()], Some(Verdict::ALL.to_vec()));
@@ -319,7 +319,7 @@ fn end_in_doubt_counts_for_a_time_after_the_recovery() {
 }
 
 /// Returns a recovered cluster in which a rerun had still to run the jobs that `fail` lets fail.
-fn with_planned_rerun(jobs: &[Value], fail: fn(&mut Cluster)) -> Cluster {
+pub(super) fn with_planned_rerun(jobs: &[Value], fail: fn(&mut Cluster)) -> Cluster {
     let mut cluster = night(&[&[daily("first", 13)][..], jobs].concat());
     cluster.fail("first");
     fail(&mut cluster);

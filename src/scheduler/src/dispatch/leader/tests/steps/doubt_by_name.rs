@@ -1,0 +1,220 @@
+//! Tests that work in doubt stays with the name of its job, and reaches the jobs that it calls.
+
+use super::doubt::with_planned_rerun;
+use super::links::call;
+use super::missing_work::NIGHT;
+use super::reruns::{HOUR, child, daily, night};
+use super::*;
+use crate::dispatch::missing_work::{Past, Terms};
+use crate::model::access::{AccessChange, Rank, Role};
+use crate::model::definitions::{Definition, Edit};
+use crate::model::teams::Team;
+use crate::model::workflow_run::RepeatFrom;
+use crate::planning::plan::edits::with_timings_after;
+use crate::planning::plan::restore::{Backup, SavedJob};
+use crate::state::parts::Part;
+use crate::verdict::Verdict;
+
+impl Cluster {
+    /// Returns why the night of `job` does not run without consent; empty if it does.
+    fn objection(&self) -> String {
+        let at = time(NIGHT);
+        let work = self.past((at, at)).of_time(at, &Values::new(), &Terms::new(false));
+        work.err().map(|it| it.to_string()).unwrap_or_default()
+    }
+
+    fn save_edits(&mut self, edits: &[Edit]) {
+        let (state, now) = (&self.bench.state, self.bench.now.wall);
+        let timed = with_timings_after(state, std::iter::empty(), edits, now).unwrap();
+        let applied = self.apply(Command::Transaction(Part::new(0, 1, timed)));
+        assert!(matches!(applied, Applied::Saved(_)), "{applied:?}");
+    }
+
+    fn delete_and_undo(&mut self) {
+        let spec = Arc::clone(&self.job().spec);
+        self.apply(Command::DeleteJob { name: job_name("job") });
+        self.bench.pass(MINUTE);
+        let gone = Definition::Job(job_name("job"), None);
+        self.save_edits(&[Edit::new(gone.into(), spec.into())]);
+    }
+
+    fn rename_to(&mut self, from: &str, to: &str) {
+        let old = Arc::clone(&self.bench.state.job(&job_name(from)).unwrap().spec);
+        let new = Arc::new(JobSpec { name: job_name(to), ..JobSpec::clone(&old) });
+        self.save_edits(&[Edit::new(old.into(), new.into())]);
+    }
+
+    /// Restores its own jobs as those of another cluster at noon. Returns the warnings.
+    fn restore_from_noon(&mut self, catches_up: bool) -> String {
+        let (state, noon) = (&self.bench.state, time(NIGHT) - HOUR);
+        let mut backup = Backup { cluster: "other".to_owned(), ..Backup::default() };
+        for job in state.jobs() {
+            let mut saved = SavedJob::new(Arc::clone(&job.spec));
+            (saved.anchor, saved.cursor) = (Some(noon), Some(noon));
+            backup.jobs.insert(job.spec.name.clone(), saved);
+        }
+        let role = Role::whole(Rank::Admin);
+        let mut plan = backup.plan(state, self.bench.now.wall, &role, catches_up).unwrap().plan;
+        backup.continue_in(&mut plan);
+        let warnings = backup.times_not_restored(&plan, catches_up);
+        self.save_edits(&plan.edits);
+        self.pass(MINUTE);
+        warnings.get(&job_name("job")).cloned().unwrap_or_default()
+    }
+}
+
+/// Returns a cluster that has got `job` and its child an hour after the night.
+fn applied_late() -> Cluster {
+    let mut cluster = night(&[json!({ "name": "other" })]);
+    cluster.pass(HOUR);
+    cluster.put(daily("job", 13));
+    cluster.put(child("next", &["job"]));
+    cluster.pass(MINUTE);
+    cluster
+}
+
+#[test]
+fn job_that_exists_before_its_restore_continues_where_the_backup_ends() {
+    let mut cluster = applied_late();
+    assert_eq!(cluster.restore_from_noon(false), "");
+    assert!(cluster.objection().contains("add --lost"));
+    assert_eq!(["job", "next"].map(|it| cluster.reported(it)), [Verdict::Unknown; 2]);
+    assert!(cluster.bench.state.unknown_times().is_some());
+    cluster.apply(Command::DeleteJob { name: job_name("next") });
+    cluster.delete_and_undo();
+    assert!(cluster.objection().contains("add --lost"));
+}
+
+#[test]
+fn job_that_exists_before_its_restore_catches_up_once() {
+    let mut cluster = applied_late();
+    assert_eq!(cluster.restore_from_noon(true), "");
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["job", "next"]);
+    assert!(cluster.restore_from_noon(true).contains("--catch-up does not run it"));
+    assert_eq!(cluster.active(), "");
+}
+
+#[test]
+fn job_that_has_run_before_its_restore_keeps_its_records_and_gets_a_warning() {
+    for catches_up in [false, true] {
+        let mut cluster = applied_late();
+        cluster.pass(HOUR * 23);
+        cluster.succeed("job next");
+        assert!(cluster.restore_from_noon(catches_up).contains("--lost"));
+        assert_eq!(cluster.active(), "");
+        assert!(cluster.objection().contains("add --lost"));
+        assert!(cluster.reported_at("job", time(NIGHT) + HOUR * 24).is_success());
+    }
+}
+
+#[test]
+fn doubt_outlasts_the_job_and_its_history() {
+    let changes: [fn(&mut Cluster); 4] = [
+        Cluster::delete_and_undo,
+        |it| drop(it.apply(Command::ForgetRuns { name: job_name("job") })),
+        |it| {
+            it.rename_to("job", "new");
+            it.put(daily("job", 13));
+        },
+        |it| {
+            it.delete_and_undo();
+            it.rename_to("job", "new");
+            it.apply(Command::DeleteJob { name: job_name("new") });
+            it.put(daily("new", 13));
+            it.recover(HOUR);
+            it.rename_to("new", "job");
+        },
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        // The night lies in the gap, or its run is lost before the gap.
+        for is_in_gap in [true, false] {
+            let mut cluster = Cluster::new(daily("job", 13));
+            if !is_in_gap {
+                cluster.pass(HOUR);
+                cluster.pass(MINUTE);
+                cluster.put(daily("other", 20));
+            }
+            cluster.recover(HOUR * 2);
+            cluster.finish(|_| Outcome::Lost);
+            change(&mut cluster);
+            assert!(cluster.objection().contains("add --lost"), "{at} {is_in_gap}");
+        }
+    }
+}
+
+#[test]
+fn member_of_a_team_needs_consent_too() {
+    let mut cluster = Cluster::new(daily("job", 13));
+    cluster.put(daily("hidden", 13));
+    cluster.recover(HOUR * 2);
+    cluster.apply(Command::DeleteJob { name: job_name("hidden") });
+    cluster.delete_and_undo();
+    let team = Some(Arc::new(changed!(Team::default(), prefixes = vec!["job".to_owned()])));
+    cluster.apply(Command::Access(AccessChange::SetTeam { name: "web".to_owned(), team }));
+    let state = &cluster.bench.state;
+    let view = state.seen_by(&state.access().role("web:operator").unwrap());
+    assert!(!format!("{view:?}").contains("hidden"));
+    let at = time(NIGHT);
+    let past = cluster.read(Past::new(&view, &cluster.job(), (at, at)));
+    let refusal = past.of_time(at, &Values::new(), &Terms::new(false)).unwrap_err();
+    assert!(refusal.to_string().contains("add --lost"));
+}
+
+#[test]
+fn single_time_that_a_deleted_job_has_run_late_needs_consent() {
+    let mut cluster = night(&[json!({ "name": "other" })]);
+    cluster.pass(MINUTE);
+    cluster.put(json!({ "schedule": format!("@after {NIGHT} <PT3H"), "tags": { "dc": "1:1" } }));
+    cluster.pass(MINUTE);
+    cluster.succeed("job");
+    cluster.delete_and_undo();
+    assert!(cluster.objection().contains("--allow-repeats"), "{}", cluster.objection());
+}
+
+/// Returns `outer`, which reaches `job` through another workflow after its step `begin`.
+fn calls() -> [Value; 3] {
+    let (mut caller, mut step) = (daily("outer", 13), call("middle"));
+    step["parents"] = json!(["begin"]);
+    caller["steps"] = json!([{ "name": "begin" }, step]);
+    let middle = json!({ "name": "middle", "steps": [call("job")] });
+    [json!({ "tags": { "dc": "1:1" } }), middle, caller]
+}
+
+#[test]
+fn job_that_a_planned_rerun_would_have_called_needs_consent() {
+    let mut cluster = with_planned_rerun(&calls(), |it| {
+        it.succeed("begin");
+        it.fail("job");
+        it.pass(MINUTE);
+    });
+    assert!(cluster.objection().contains("add --lost"));
+    cluster.rerun(|it| (it.jobs, it.includes_lost) = (vec!["outer".into()], true));
+    assert_eq!(cluster.active(), "job");
+}
+
+#[test]
+fn job_that_an_active_run_had_still_to_call_needs_consent() {
+    for has_called in [false, true] {
+        let [job, middle, mut caller] = calls();
+        caller["steps"].as_array_mut().unwrap().push(json!({ "name": "beside" }));
+        let mut cluster = night(&[job, middle, caller]);
+        cluster.succeed("begin");
+        cluster.fail("job");
+        if !has_called {
+            cluster.succeed("beside");
+            let (at, state) = (time(NIGHT), &cluster.bench.state);
+            let caller = Arc::clone(state.job(&job_name("outer")).unwrap());
+            let past = cluster.read(Past::new(state, &caller, (at, at)));
+            let first = past.pages[0].rows.iter().find(|it| it.course.workflow.is_some()).unwrap();
+            let mut terms = Terms::new(false);
+            terms.from = RepeatFrom::Start;
+            let round = past.of_run(first, &terms).unwrap().rest.round.unwrap();
+            cluster.command(RunCommand::Repeat(round)).unwrap();
+            assert_eq!(cluster.active(), "begin beside");
+        }
+        cluster.pass(MINUTE);
+        cluster.put(daily("other", 20));
+        cluster.recover(HOUR);
+        assert_eq!(cluster.objection().contains("add --lost"), !has_called);
+    }
+}
