@@ -85,3 +85,13 @@ fn restricted_role_backs_up_and_restores_only_its_own_past_times() {
         assert_eq!(names(&bench.state, &editor()), own, "{role}");
     }
 }
+
+#[test]
+fn view_of_a_team_has_only_its_own_past_times() {
+    let (mut bench, admin) = (Bench::newest_level(), Role::whole(Rank::Admin));
+    bench.at(30).restore(&old_cluster(), &admin);
+    let team = Some(Arc::new(changed!(Team::default(), prefixes = vec!["a".to_owned()])));
+    bench.run(Command::Access(AccessChange::SetTeam { name: "web".to_owned(), team }));
+    let view = bench.state.seen_by(&bench.state.access().role("web:viewer").unwrap());
+    assert_eq!(view.past_times(&admin), [(&name("a"), &[secs(10)][..])]);
+}

@@ -4,11 +4,12 @@ use super::links::call;
 use super::missing_work::{COMMANDS, NIGHT, decision};
 use super::reruns::{HOUR, child, daily, night};
 use super::*;
-use crate::dispatch::missing_work::Terms;
+use crate::dispatch::missing_work::{Past, Terms};
 use crate::id::ClusterId;
-use crate::model::access::{Rank, Role};
+use crate::model::access::{AccessChange, Rank, Role};
 use crate::model::backfill::BackfillOptions;
 use crate::model::pause_scope::Scope;
+use crate::model::teams::Team;
 use crate::planning::report::{Options, Reporter};
 use crate::planning::reruns::Selection;
 use crate::planning::reruns::result::LeftOut;
@@ -552,4 +553,31 @@ fn rest_of_a_backfill_before_the_creation_of_its_job_is_reported_and_offered() {
     cluster.command(RunCommand::Rerun(with.command)).unwrap();
     cluster.finish(|_| Outcome::Succeeded);
     assert_eq!(["job", "next"].map(|it| cluster.reported_at(it, third)), [Verdict::MadeUp; 2]);
+}
+
+#[test]
+fn remaining_times_of_a_backfill_need_the_consent_of_a_restricted_role_too() {
+    let (from, to) = (time("2026-12-01T13:00:00Z"), time("2026-12-03T13:00:00Z"));
+    let mut cluster = night(&[daily("job", 13), child("hidden", &["job"])]);
+    cluster.succeed("job hidden");
+    let options = changed!(BackfillOptions::default(), from = from, to = to, has_children = true);
+    let plan = cluster.past((from, to)).backfill(options, None, cluster.bench.now.wall).unwrap();
+    cluster.command(RunCommand::Backfill(plan.runs)).unwrap();
+    cluster.recover(HOUR);
+    cluster.succeed("job");
+    let team = Some(Arc::new(changed!(Team::default(), prefixes = vec!["job".to_owned()])));
+    cluster.apply(Command::Access(AccessChange::SetTeam { name: "web".to_owned(), team }));
+    let (whole, now) = (&cluster.bench.state, cluster.bench.now.wall);
+    let by_name = Role { jobs: vec!["job".into()], ..Role::whole(Rank::Operator) };
+    let in_team = whole.access().role("web:operator").unwrap();
+    for role in [&by_name, &in_team] {
+        let view = whole.seen_by(role);
+        let paused = view.backfill_of(&job_name("job")).unwrap();
+        let past = cluster.read(Past::new(&view, &cluster.job(), (from, to)));
+        let plan = past.backfill(paused.plan.options.clone(), Some(paused), now);
+        let refusal = plan.err().unwrap_or_default();
+        assert!(refusal.contains("and 1 more times: lost"), "{role}: {refusal}");
+    }
+    let names_hidden = |state: &State| format!("{:?}", state.gaps()).contains("hidden");
+    assert!(names_hidden(whole) && !names_hidden(&whole.seen_by(&in_team)));
 }
