@@ -226,6 +226,8 @@ impl State {
         state.incidents.gaps = self.gaps().iter().map(|it| it.under(&prefixes)).collect();
         state.incidents.cleared.0 = under(&self.incidents.cleared.0, &prefixes);
         state.incidents.past_times.0 = under(&self.incidents.past_times.0, &prefixes);
+        // A report needs these for the real time of a change.
+        state.incidents.corrections.clone_from(&self.incidents.corrections);
         for execution in self.runs.lost().values().filter(|it| is_own(it.job.as_str())) {
             state.store_lost(Arc::clone(execution));
         }
