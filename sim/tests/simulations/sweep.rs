@@ -24,7 +24,8 @@ fn each_script_reaches_its_situations() {
 fn series_leaves_out_only_the_trials_that_it_has_run() {
     let trials = |it: &Report| it.comparisons.iter().find(|it| it.0 == "same job").unwrap().1;
     let (series, mut all) = (Series::default(), 0);
-    for plan in (1..=4).map(|seed| scripts()[0].draw(seed, 1)) {
+    for mut plan in (1..=4).map(|seed| scripts()[0].draw(seed, 1)) {
+        plan.options.trials = 8;
         let alone = run(&plan, World::Heap, Look::default());
         assert_eq!(series.run(&plan).comparisons, alone.comparisons);
         let again = series.run(&plan);

@@ -186,14 +186,16 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
         let reason = format!("{error}: restore the backup again");
         report.set_again.push(SetAgain { setting: "agents of the old cluster".into(), reason });
     }
-    let answer = move || match is_report {
-        true => Answer::Report(Box::new(report)),
-        false => {
-            let lines: Vec<String> = report.jobs.iter().map(JobResult::as_dkron).collect();
-            Answer::Text(serde_json::to_string(&lines).expect("a list of texts is JSON"))
-        }
-    };
-    slot.run(move || crate::json(layout, StatusCode::OK, &answer())).await
+    slot.run(move || crate::json(layout, StatusCode::OK, &answer(report, is_report))).await
+}
+
+/// Returns the report, or else the list of texts that Dkron answers with.
+fn answer(report: Report, is_report: bool) -> Answer {
+    if is_report {
+        return Answer::Report(Box::new(report));
+    }
+    let lines: Vec<String> = report.jobs.iter().map(JobResult::as_dkron).collect();
+    Answer::Text(serde_json::to_string(&lines).expect("a list of texts is JSON"))
 }
 
 /// Lets the agents of the backup's cluster join this one. It follows the restore, so that they find

@@ -89,10 +89,8 @@ impl State {
             is_its(it).then(|| rename.name(&mut it.job)).is_some()
         });
         if Self::times_depend_on_name(&old.spec, to) {
-            self.store_job(
-                turn,
-                Arc::new(asked_anew(&job, turn.revision(), turn.stamp, self.level)),
-            );
+            let job = asked_anew(&job, turn.revision(), turn.stamp, self.level);
+            self.store_job(turn, Arc::new(job));
         }
 
         turn.changes.push(Change::Rename { from: from.clone(), to: to.clone() });

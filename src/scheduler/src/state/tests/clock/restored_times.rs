@@ -92,10 +92,8 @@ fn view_of_a_team_has_the_corrections_and_only_its_own_past_times() {
     bench.at(30).restore(&old_cluster(), &admin);
     let team = Some(Arc::new(changed!(Team::default(), prefixes = vec!["a".to_owned()])));
     bench.run(Command::Access(AccessChange::SetTeam { name: "web".to_owned(), team }));
-    for to in [secs(30 * 86_400), secs(40)] {
-        bench.run(Command::SetClock { to });
-        bench.now = to;
-    }
+    bench.set_clock(30 * 86_400);
+    bench.set_clock(40);
     let view = bench.state.seen_by(&bench.state.access().role("web:viewer").unwrap());
     assert_eq!(view.corrections().len(), 1);
     assert_eq!(view.past_times(&admin), [(&name("a"), &[secs(10)][..])]);
