@@ -72,10 +72,10 @@ impl Work {
             let reason = format!("the run for {later} takes its place, by the window of @after");
             work.add_repeat(Repetition::of_run(reason), terms);
         } else if time.records.is_empty()
-            && state.has_run_before_deletion(&job.spec.name, time.account.time)
+            && state.past_times_of(&job.spec.name).contains(&time.account.time)
             && !state.may_have_run(job, time)
         {
-            let reason = "the job has run for this time before its history was deleted";
+            let reason = "the job has run for this time, although its history does not show it";
             work.add_repeat(Repetition::of_run(reason.to_owned()), terms);
         }
         let (request, declared) = (&mut work.rest.request, &job.spec.rules().params);

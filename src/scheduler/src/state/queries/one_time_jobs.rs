@@ -104,13 +104,6 @@ impl State {
         later.map(|(_, due)| *due).max()
     }
 
-    /// Returns whether the time of an `@at` or `@after` has run under the name of a job whose
-    /// history was deleted since. That run can have been for a later time, in the window.
-    pub(crate) fn has_run_before_deletion(&self, job: &JobName, time: Wall) -> bool {
-        self.cleared_at(job) >= Some(time)
-            && self.incidents.past_times.single_times(job).contains(&time)
-    }
-
     /// Returns the times of those schedules of a job that begin with one of these `words`.
     pub(crate) fn single_times(&self, spec: &JobSpec, words: &[&str]) -> Vec<Wall> {
         self.single_rules(spec, words).into_iter().map(|(at, _)| at).collect()

@@ -171,6 +171,18 @@ fn single_time_that_a_deleted_job_has_run_late_needs_consent() {
     assert!(cluster.objection().contains("--allow-repeats"), "{}", cluster.objection());
 }
 
+#[test]
+fn single_time_that_a_backup_remembers_needs_consent() {
+    let mut cluster = night(&[json!({ "name": "other" })]);
+    cluster.pass(MINUTE);
+    let gone = || Definition::Job(job_name("job"), None).into();
+    let mut edit = Edit::new(gone(), gone());
+    edit.progress.get_or_insert_default().past_times = vec![time(NIGHT)];
+    cluster.save_edits(&[edit]);
+    cluster.put(json!({ "schedule": format!("@after {NIGHT} <PT3H"), "tags": { "dc": "1:1" } }));
+    assert!(cluster.objection().contains("--allow-repeats"), "{}", cluster.objection());
+}
+
 /// Returns `outer`, which reaches `job` through another workflow after its step `begin`.
 fn calls() -> [Value; 3] {
     let (mut caller, mut step) = (daily("outer", 13), call("middle"));
