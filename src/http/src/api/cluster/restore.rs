@@ -167,8 +167,9 @@ pub(crate) async fn restore(mut asked: ApiCall, call: Call) -> Result<Response, 
             report.plan = Some(plan::with_runs(&asked, &slot, (plan, shown), nodes, days).await?);
             break;
         }
+        let can_undo = plan.edits.iter().any(|it| it.before != it.after || it.source.is_some());
         match asked.commit(transaction).await? {
-            Ok(change) => report.change = change,
+            Ok(change) => report.change = change.filter(|_| can_undo),
             Err(Reject::Changed | Reject::PartsDropped) if attempt < ATTEMPTS => continue,
             Err(reject @ Reject::Denied(_)) => return Err(reject.into()),
             Err(reject) => return Err(ApiError::Conflict(format!("{reject}: try again"))),

@@ -86,7 +86,10 @@ pub(crate) fn add_to_plan(
     let revision = |job: &JobName| if is_revised { Some(seen.job(job)?.revision) } else { None };
     for edit in plan.edits.iter_mut().filter(|edit| edit.renames().is_none()) {
         let Some(spec) = edit.after.job().filter(may_write) else { continue };
-        if let Some(text) = sources.remove(&spec.name) {
+        // An edit of a restore may bring only progress, which is no change for the audit log.
+        let is_same = edit.progress.is_some() && edit.before == edit.after;
+        let present = whole.source(&spec.name).map_or("", |it| it);
+        if let Some(text) = sources.remove(&spec.name).filter(|it| !is_same || **it != *present) {
             (edit.revision, edit.source) = (revision(&spec.name), Some(text));
         }
     }
