@@ -290,7 +290,7 @@ impl<M: Machine> Engine<M> {
     /// Returns the vote with which openraft compares that of a request. During the installation of
     /// a snapshot it goes on accepting votes, but stores them only afterwards. Only their term is
     /// known, so an uncommitted vote of that term is returned in their place. It must not be sent.
-    fn accepted_vote(&self) -> Option<Vote> {
+    pub(super) fn accepted_vote(&self) -> Option<Vote> {
         let stored = self.store.vote();
         let term = self.reading().map_or(0, |reading| reading.current_term);
         let is_behind = stored.is_some_and(|stored| stored.leader_id.term < term);
