@@ -43,6 +43,8 @@ pub trait LeaderView {
 pub struct PeerStatus<'a> {
     /// Whether the node has a session with the leader.
     pub is_connected: bool,
+    /// When the last message of any kind has come from the node.
+    pub heard_at: Option<Mono>,
     /// Whether gossip considers the node alive.
     pub is_alive: bool,
     /// Since when gossip has known that the node is dead.

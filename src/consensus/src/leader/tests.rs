@@ -134,13 +134,16 @@ fn a_server_that_cannot_store_the_term_is_full_and_not_dead() {
     let (mut cluster, mut changes) = healthy(3);
     (cluster.server(3).disk_full, cluster.server(3).reported) = (true, Some(Ailment::DiskFull));
     cluster.now = cluster.now + 10 * SECOND;
+    cluster.server(3).heard_at = Some(cluster.now - SECOND);
     cluster.raft.followers.get_mut(&NodeId(2)).unwrap().acked = Some(cluster.now);
     let Review { silent, ailments, .. } = changes.review(&cluster, SECOND / 4);
     assert_eq!((silent, ailments), (vec![], [(NodeId(3), Ailment::DiskFull)].into()));
     let removal = changes.request_removal(&cluster, REQUEST, "s3", false, cluster.now + SECOND);
     assert_eq!(removal, Err(RemovalError::Alive(name(3))));
-    cluster.server(3).is_connected = false;
-    assert_eq!(cluster.review(&mut changes).silent, [NodeId(3)]);
+    // It hangs, and its session stays open.
+    cluster.now = cluster.now + 2 * SECOND;
+    cluster.raft.followers.get_mut(&NodeId(2)).unwrap().acked = Some(cluster.now);
+    assert_eq!(changes.review(&cluster, SECOND / 4).silent, [NodeId(3)]);
 }
 
 #[test]

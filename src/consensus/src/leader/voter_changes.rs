@@ -38,9 +38,11 @@ pub struct VoterChanges {
     removals: BTreeMap<RemovalId, (NodeId, Mono)>,
     /// Removed servers that are still connected, with their boot and when they are told again.
     retiring: BTreeMap<NodeId, (Option<Boot>, Mono)>,
-    /// When each server was last connected with a full disk. It may be unable to store the term of
-    /// this leader, and then answers none of Raft's requests although it is alive.
-    seen_full: BTreeMap<NodeId, Mono>,
+    /// The servers whose disks were full at the last check.
+    full: Vec<NodeId>,
+    /// When each server was last heard with a full disk. It may be unable to store the term of this
+    /// leader, and then answers none of Raft's requests although it is alive.
+    heard_full: BTreeMap<NodeId, Mono>,
     /// Whether a change is proposed and Raft has not answered yet.
     is_changing: bool,
     commits: CommitTrail,
@@ -92,7 +94,8 @@ impl VoterChanges {
             leaving: BTreeMap::new(),
             removals: BTreeMap::new(),
             retiring: BTreeMap::new(),
-            seen_full: BTreeMap::new(),
+            full: Vec::new(),
+            heard_full: BTreeMap::new(),
             is_changing: false,
             commits: CommitTrail::default(),
         }
@@ -178,13 +181,7 @@ impl VoterChanges {
         &mut self,
         cluster: &dyn LeaderView,
     ) -> (Vec<NodeId>, BTreeMap<NodeId, Ailment>) {
-        let members = &cluster.raft().members;
-        let full = members.keys().filter(|id| {
-            let peer = cluster.peer(**id);
-            peer.is_connected && peer.disk_full
-        });
-        self.seen_full.extend(full.map(|id| (*id, cluster.now())));
-        self.seen_full.retain(|id, _| members.contains_key(id));
+        self.note_full_servers(cluster);
         let servers = self.configured(cluster);
         let view = self.view(cluster, &servers, &[]);
         let answers = |it: &Server| {
@@ -197,6 +194,17 @@ impl VoterChanges {
         let ails = |id: &NodeId| ailments.contains_key(id) || cluster.peer(*id).reported.is_some();
         self.autopilot.set_unhealthy(servers.iter().map(|it| it.id).filter(ails).collect());
         (silent, ailments)
+    }
+
+    /// Lets each message of a server with a full disk count as an answer, up to the one which says
+    /// that it has room again.
+    fn note_full_servers(&mut self, cluster: &dyn LeaderView) {
+        let members = &cluster.raft().members;
+        let full = members.keys().copied().filter(|id| cluster.peer(*id).disk_full).collect();
+        let before = std::mem::replace(&mut self.full, full);
+        let heard = |id: &NodeId| Some((*id, cluster.peer(*id).heard_at?));
+        self.heard_full.extend(before.iter().chain(&self.full).filter_map(heard));
+        self.heard_full.retain(|id, _| members.contains_key(id));
     }
 
     /// Ends the removals whose servers are out of the committed configuration.
@@ -299,8 +307,8 @@ impl VoterChanges {
                 addr: raft.members.get(&id).map(|peer| peer.addr.clone()).unwrap_or_default(),
                 role,
                 matched: raft.matched(id),
-                answered: answered(acked.max(self.seen_full.get(&id).copied()), self.since),
-                disk_full: peer.disk_full,
+                answered: answered(acked.max(self.heard_full.get(&id).copied()), self.since),
+                disk_full: peer.disk_full && peer.is_connected,
                 health: if alive { Health::Alive } else { Health::Dead { since: dead_since } },
                 wish: self.wish_of(cluster, id),
             }

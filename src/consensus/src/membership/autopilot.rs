@@ -41,6 +41,10 @@ const SILENT_LEASES: u32 = 4;
 /// Number of leases without an answer after which a voter may be replaced. A restart takes less.
 const GONE_LEASES: u32 = 20;
 
+/// How much longer a server with a full disk may be silent. It may not answer heartbeats, and its
+/// other messages are rarer.
+const FULL_SILENT_FOR: Duration = Duration::from_secs(2);
+
 /// Role of a server in the Raft configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -264,7 +268,8 @@ impl Autopilot {
     /// Returns whether a server of the configuration has answered the leader lately.
     pub fn answers(&self, now: Mono, view: &View<'_>, server: &Server) -> bool {
         let silence = now.saturating_since(server.answered);
-        server.id == view.leader || silence < self.lease * SILENT_LEASES
+        let more = if server.disk_full { FULL_SILENT_FOR } else { Duration::ZERO };
+        server.id == view.leader || silence < self.lease * SILENT_LEASES + more
     }
 
     /// Checks whether the cluster would keep a quorum without the voter `id`.

@@ -33,7 +33,8 @@ impl LeaderView for Context<'_> {
 
     fn peer(&self, id: NodeId) -> PeerStatus<'_> {
         let (peers, mut status) = (self.peers, PeerStatus::default());
-        status.is_connected = peers.is_linked(id);
+        (status.is_connected, status.heard_at) =
+            (peers.is_linked(id), peers.get(id).map(|it| it.heard));
         (status.is_alive, status.dead_since) = (peers.is_alive(id), peers.dead_since(id));
         status.disconnected_at = peers.get(id).filter(|it| it.session.is_none()).map(|it| it.seen);
         (status.reported, status.ailment) = (peers.reported_ailment(id), peers.ailment_of(id));

@@ -116,7 +116,7 @@ pub(in crate::node) struct Peer {
     pub(in crate::node) session: Option<SessionId>,
     pub(in crate::node) seen: Mono,
     /// When its last frame arrived.
-    pub(super) heard: Mono,
+    pub(in crate::node) heard: Mono,
     /// When the certificate of its last session was issued, if it can be revoked.
     pub(super) issued: Option<Wall>,
     /// The team that this certificate names.

@@ -40,7 +40,10 @@ impl Node {
                 self.lifecycle.on_removed(now, &self.agent)
             }
             Message::Needed(reason) if is_from_leader => self.lifecycle.on_needed(reason),
-            Message::Retire if is_from_leader => self.lifecycle.on_retire(now, &self.agent),
+            // Likewise. A server that has hung during its removal wakes up without a leader.
+            Message::Retire if is_from_leader || self.may_lead(from) => {
+                self.lifecycle.on_retire(now, &self.agent);
+            }
             // Only the leader decides about membership, so other senders are ignored.
             Message::Removed | Message::Needed(_) | Message::Retire => {}
             Message::Dismiss { id, member, is_forced } => {
@@ -64,6 +67,11 @@ impl Node {
                 self.replica.with(|engine| engine.on_standing(from, log_state));
             }
         }
+    }
+
+    /// Returns whether no leader is known, and `id` is a voter.
+    fn may_lead(&self, id: NodeId) -> bool {
+        self.peers.leader().is_none() && self.replica.raft().voters.contains(&id)
     }
 
     /// Handles a Raft message, if the sender belongs to the same cluster.
