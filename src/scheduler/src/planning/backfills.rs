@@ -244,6 +244,7 @@ impl Past {
                 && !accounts.with_records(*time, &given).may_be_damaged(&self.job)
                 && self.followers(*time).is_empty()
                 && self.state.in_doubt_until(&self.job).is_none()
+                && !self.state.past_times_of(&self.job.spec.name).contains(time)
                 && former.overlap(self, *time).is_none();
             let note = match is_new {
                 true if is_whole || !given.is_empty() => Ok(None),

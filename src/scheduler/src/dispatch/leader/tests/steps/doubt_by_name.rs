@@ -7,6 +7,7 @@ use super::reruns::{HOUR, child, daily, night};
 use super::*;
 use crate::dispatch::missing_work::{Past, Terms};
 use crate::model::access::{AccessChange, Rank, Role};
+use crate::model::backfill::BackfillOptions;
 use crate::model::definitions::{Definition, Edit};
 use crate::model::teams::Team;
 use crate::model::workflow_run::RepeatFrom;
@@ -181,6 +182,10 @@ fn single_time_that_a_backup_remembers_needs_consent() {
     cluster.save_edits(&[edit]);
     cluster.put(json!({ "schedule": format!("@after {NIGHT} <PT3H"), "tags": { "dc": "1:1" } }));
     assert!(cluster.objection().contains("--allow-repeats"), "{}", cluster.objection());
+    let (from, to) = (time(NIGHT) - HOUR, time(NIGHT) + MINUTE);
+    let options = changed!(BackfillOptions::default(), from = from, to = to);
+    let plan = cluster.past((from, to)).backfill(options, None, to).unwrap();
+    assert_eq!((plan.all.len(), plan.runs.times.len()), (1, 0));
 }
 
 /// Returns `outer`, which reaches `job` through another workflow after its step `begin`.
