@@ -332,11 +332,10 @@ impl VoterChanges {
         let is_removed = self.removals.values().any(|(target, _)| *target == id)
             || self.retiring.contains_key(&id);
         // Nobody would take the vote of an earlier incarnation of a server that leaves.
-        let is_abandoned = peer.is_superseded
-            && self
-                .leaving
-                .keys()
-                .any(|it| *it != id && cluster.name_of(*it) == cluster.name_of(id));
+        let is_successor = |it: &NodeId| {
+            cluster.peer(*it).is_connected && cluster.name_of(*it) == cluster.name_of(id)
+        };
+        let is_abandoned = peer.is_superseded && self.leaving.keys().any(is_successor);
         if leaves || is_removed || is_abandoned || peer.has_left { Wish::Leave } else { Wish::Stay }
     }
 }
