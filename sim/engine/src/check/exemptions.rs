@@ -161,6 +161,8 @@ exemptions! {
         "Times without a record run, unless they",
     ParametersForgotten in "guides/rerun":
         "If the history has deleted the regular run, the parameters get their present defaults.",
+    ParametersOfBegunWork in "guides/rerun":
+        "work that has begun keeps its values",
     CallerMarked in "guides/rerun":
         "A mark does not cover the runs of other jobs that the marked work has called.",
     WrongClocks in "internals/guarantees":

@@ -223,6 +223,7 @@ impl Reruns {
             })
         };
         if let Some(regular) = regular.filter(|it| !have_same_params(it, execution))
+            && !Exemption::ParametersOfBegunWork.allows(keeps_values(execution, regular, earlier))
             && !Exemption::ParametersForgotten
                 .allows(history != Limits::default() && (has_defaults() || continues_backfill()))
         {
@@ -240,6 +241,19 @@ impl Reruns {
         let other = others.find(|it| rerun_of(it) == rerun_of(execution) && it.time() == time)?;
         Some(format!("and {} of {} do not run parent first", other.id, other.job))
     }
+}
+
+/// Returns whether `rerun` has the values with which the work of its time has begun: `regular` did
+/// not start, and the job then followed its parents, with the defaults that it had by then.
+fn keeps_values(rerun: &Execution, regular: &Execution, earlier: &[Arc<Execution>]) -> bool {
+    let has_begun = |it: &Execution| it.node.is_some() || it.course.workflow.is_some();
+    let first = earlier
+        .iter()
+        .filter(|it| has_begun(it) && !it.follows_variant())
+        .filter(|it| it.trigger == Trigger::Parent || have_same_params(it, regular))
+        .min_by_key(|it| it.id);
+    !has_begun(regular)
+        && first.is_some_and(|it| it.trigger == Trigger::Parent && have_same_params(it, rerun))
 }
 
 /// Returns whether a run may repeat `done`. If the history keeps only later runs for some nodes, it
