@@ -514,7 +514,7 @@ impl Node {
             self.peers.send_leader();
             self.agent.report_all();
         }
-        self.lead.look_again();
+        self.lead.ask_again();
     }
 
     /// Reports once when the store of the execution history falls behind, and once when it has
@@ -528,6 +528,7 @@ impl Node {
             // The leader has dropped results meanwhile. `hear_reports` announces it anew, so that
             // the nodes send them again.
             self.lead.hear_reports();
+            self.lead.ask_again();
             self.drain_effects();
         }
         true

@@ -210,6 +210,14 @@ impl Lead {
         }
     }
 
+    /// Asks again for the answers that this leader has dropped while it could not record them.
+    pub(in crate::node) fn ask_again(&mut self) {
+        if let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading {
+            leader.ask_again();
+        }
+        self.look_again();
+    }
+
     fn record_report(&mut self, context: &Context<'_>, from: NodeId, report: Report) {
         // A leader with a full disk cannot record the report. One whose state is not up to date
         // cannot judge it: an entry that is not applied yet may have moved the execution to the

@@ -101,6 +101,15 @@ impl Leader {
         }
     }
 
+    /// Repeats cancels, inquiries and withdrawals without their pause, because the answers may have
+    /// been dropped. A node does not repeat an answer about an execution that its journal lacks.
+    #[doc(hidden)]
+    pub fn ask_again(&mut self) {
+        self.cancelled.clear();
+        // The entries stay, because they also say which executions are withdrawn.
+        self.absences.asked.values_mut().for_each(|(session, _)| *session = None);
+    }
+
     /// Settles lost executions with `nodes`, and lets those start or end that have not started.
     pub(super) fn settle_absences(
         &mut self,

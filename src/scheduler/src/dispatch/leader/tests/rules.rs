@@ -380,6 +380,8 @@ fn a_cancelled_execution_is_ended_by_its_node_and_never_ordered() {
     assert_eq!(bench.settle().cancels, []);
     bench.pass(ORDER_REPEAT);
     assert_eq!(bench.settle().cancels.len(), 1, "it is told again until the end is booked");
+    bench.leader.ask_again();
+    assert_eq!(bench.settle().cancels.len(), 1, "and at once if its answer may have been dropped");
 }
 
 #[test]
