@@ -241,6 +241,7 @@ impl StepRuns {
             };
             round.has_defaults = round.revision == job.revision
                 && job.spec.rules().step_defaults != Default::default();
+            round.has_many_nodes = job.spec.tags.iter().any(|(_, it)| !it.ends_with(":1"));
             run.rounds.insert(progress.round, round);
         }
         let is_last = run.rounds.keys().last() == Some(&progress.round);

@@ -297,23 +297,27 @@ fn wrong_item(
     let is_new = records.parts.values().all(|part| !part.is_kept);
     // A repeat continues with the list of the earlier round.
     let list = step.for_each.as_ref().filter(|_| is_whole && is_new)?;
+    let item = place.item.as_ref().map(Datum::text);
     let items = if let Elements::Written(all) = list {
         all.iter().map(Datum::text).collect()
     } else if let Elements::Of(Source::Param(name)) = list {
         texts(&params.get(name)?.text())
     } else if let (Elements::Of(Source::Result(giver, name)), 1) = (list, place.round) {
         let (giver, given) = round.named(giver).filter(|(_, it)| it.has_exact_results())?;
-        // The result of each called run is one element, even if it is a list.
+        // The result of each item or node is one element, even if it is a list.
         let whole =
             given.successes().into_iter().filter_map(|it| it.course.results.as_ref()?.get(name));
-        match giver.link().is_some() && giver.for_each.is_some() {
-            true => whole.map(Datum::text).collect(),
+        let whole: Vec<String> = whole.map(Datum::text).collect();
+        // Tags for several nodes give a list even if one node matches. A step may override them.
+        let is_nested = giver.link().is_none()
+            && (whole.len() > 1 || (round.has_many_nodes && whole.first() == item.as_ref()));
+        match giver.for_each.is_some() || is_nested {
+            true => whole,
             false => given.results(name),
         }
     } else {
         return None;
     };
-    let item = place.item.as_ref().map(Datum::text);
     (items.len() != records.part_count || items.get(place.part) != item.as_ref()).then(|| {
         let (at, count) = (place.part, records.part_count);
         format!("has {item:?} as element {at} of {count}, but the list is {items:?}")

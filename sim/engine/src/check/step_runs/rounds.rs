@@ -24,6 +24,8 @@ pub(super) struct Round {
     pub(super) is_cancelled_twice: bool,
     /// Whether its version is known to have `step_defaults`.
     pub(super) has_defaults: bool,
+    /// Whether the tags that its steps inherit from the job select several nodes.
+    pub(super) has_many_nodes: bool,
     pub(super) has_timed_out: bool,
     /// Whether a cancel or the timeout came before the turn of the cleanup.
     pub(super) is_stopped_early: bool,
@@ -86,6 +88,7 @@ impl Round {
             is_cancelled: false,
             is_cancelled_twice: false,
             has_defaults: false,
+            has_many_nodes: false,
             has_timed_out: false,
             is_stopped_early: false,
             timeout: Timeout::default(),
