@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::lockouts::{await_text, start, start_with_key, wipe};
@@ -65,7 +66,10 @@ fn remedy(cluster: &Cluster, server: usize) -> Option<String> {
 #[test]
 fn replaced_servers_stand_down_and_give_the_advice_of_their_successor() {
     let cluster = &mut start(3, 0);
-    (0..3).for_each(|server| cluster.kill(server));
+    // The other two can commit the secret before s0 has written it, so s0 gets time for that.
+    (1..3).for_each(|server| cluster.kill(server));
+    cluster.signal(0, Signal::SIGTERM);
+    cluster.wait_exit(0);
     run(cluster, 0, "raft recover data --unsafe --yes s0").unwrap();
     cluster.spawn(0);
     await_text(cluster, "/v1/problems", "s1, s2 are lost");

@@ -182,6 +182,8 @@ fn single_time_that_a_backup_remembers_needs_consent() {
     cluster.save_edits(&[edit]);
     cluster.put(json!({ "schedule": format!("@after {NIGHT} <PT3H"), "tags": { "dc": "1:1" } }));
     assert!(cluster.objection().contains("--allow-repeats"), "{}", cluster.objection());
+    // This saves it as a server would, so that it has its time again.
+    cluster.delete_and_undo();
     let (from, to) = (time(NIGHT) - HOUR, time(NIGHT) + MINUTE);
     let options = changed!(BackfillOptions::default(), from = from, to = to);
     let plan = cluster.past((from, to)).backfill(options, None, to).unwrap();
