@@ -52,7 +52,11 @@ const IN_LATTICE: [(Subject, &[&str]); 3] = [
         Subject::Openraft(OpenraftFault::QuorumTooSmall),
         &["stands still", "protocol", "election", "committed on quorum"],
     ),
-    (Subject::Openraft(OpenraftFault::QuorumTooLarge), &["progress", "leader at the fault"]),
+    // `resumption` ends a run before its progress is judged.
+    (
+        Subject::Openraft(OpenraftFault::QuorumTooLarge),
+        &["progress", "leader at the fault", "resumption"],
+    ),
 ];
 
 /// Faults that the fuzzer has to find, besides all in openraft. These are the faults of the
