@@ -338,9 +338,13 @@ impl Autopilot {
             true => voters.contains(&server.id),
             false => Some(server.id) == newcomer,
         };
+        // One with a full disk may be alive without following this leader.
+        let follows = |it: &Server| {
+            answers(it) && (it.id == view.leader || !it.disk_full || it.matched.is_some())
+        };
         let is_confirmed = view.has_quorum(&view.voters(), has_confirmed)
             && view.has_quorum(voters, has_confirmed)
-            && view.servers.iter().filter(has_to_answer).all(answers);
+            && view.servers.iter().filter(has_to_answer).all(follows);
         if is_confirmed {
             return step;
         }
