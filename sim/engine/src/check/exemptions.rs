@@ -163,6 +163,8 @@ exemptions! {
         "If the history has deleted the regular run, the parameters get their present defaults.",
     ParametersOfBegunWork in "guides/rerun":
         "work that has begun keeps its values",
+    ResultIsList in "guides/workflows":
+        "A step with `for_each` or several nodes gives a list",
     CallerMarked in "guides/rerun":
         "A mark does not cover the runs of other jobs that the marked work has called.",
     WrongClocks in "internals/guarantees":
