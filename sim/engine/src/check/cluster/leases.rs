@@ -2,7 +2,8 @@
 //!
 //! - No process with a lease lives after the cluster has recorded the end of its execution.
 //! - Two runs of a job that has a lease and allows one at a time never have processes at the same
-//!   instant, and the later one has the greater fencing token.
+//!   instant, and the later one has the greater fencing token. Runs that were active together
+//!   before the job was changed go on with their retries.
 //! - A job that comes back after its deletion starts no run beside a process with a lease from
 //!   before, unless it allows overlaps.
 //! - A job for a number of nodes never fails because its node cannot enforce a lease.
@@ -36,6 +37,7 @@ struct Last {
     run: ExecutionId,
     execution: ExecutionId,
     token: u64,
+    is_old_retry: bool,
 }
 
 /// The earlier processes and tokens with which the checker `leases` compares a start.
@@ -70,12 +72,14 @@ impl Leases {
         if has_unfit_clock(view, host, view.now, &lease) {
             return;
         }
-        let own = Last { revision, run, execution: id, token };
+        let is_old_retry = retries_older_run(view, id, revision);
+        let own = Last { revision, run, execution: id, token, is_old_retry };
         let last = self.last.insert(spec.job.clone(), own);
         let Some(last) = last.filter(|it| it.revision == revision && it.run != run) else { return };
         sink.compared(CHECKER, 1);
         let older = last.execution;
-        if last.token >= token {
+        let began_together = is_old_retry && last.is_old_retry;
+        if last.token >= token && !Exemption::OverlapBeforeChange.allows(began_together) {
             sink.violated(CHECKER, &format!("{id} has no greater token than {older} before it"));
         }
         for other in view.hosts() {
@@ -91,6 +95,7 @@ impl Leases {
                     &held.lease,
                 ))
                 && !survivors.may_overlap(view, other, older)
+                && !Exemption::OverlapBeforeChange.allows(began_together)
             {
                 let other = host_name(other);
                 sink.violated(CHECKER, &format!("{id} starts while {older} still runs on {other}"));
@@ -115,8 +120,11 @@ impl Leases {
         let state = view.log.committed_state();
         let Some(job) = state.job(&spec.job).filter(|it| it.revision == revision) else { return };
         sink.compared(CHECKER, 1);
+        let is_old_retry = retries_older_run(view, spec.execution, revision);
         let mut earlier = leased.iter().filter_map(|id| state.open_execution(*id));
-        if let Some(it) = earlier.find(|it| it.job == spec.job && it.job_created != job.created) {
+        if let Some(it) = earlier.find(|it| it.job == spec.job && it.job_created != job.created)
+            && !Exemption::OverlapBeforeChange.allows(is_old_retry)
+        {
             let (id, older) = (spec.execution, it.id);
             sink.violated(CHECKER, &format!("{id} starts beside {older} of its deleted job"));
         }
@@ -157,6 +165,13 @@ impl Leases {
             sink.violated(crate::plan::RECOVERY, &text);
         }
     }
+}
+
+/// Returns whether an execution is a retry in a run from before the job's version `revision`. It
+/// has that version, but its run got its place by the `concurrency` of an earlier one.
+fn retries_older_run(view: &View<'_>, id: ExecutionId, revision: Revision) -> bool {
+    let state = view.log.committed_state();
+    state.live_execution(id).is_some_and(|it| it.is_retry() && it.run().claim.0 < revision.0)
 }
 
 /// Returns whether a clock has left the bounds of the manual while a lease relied on it.
