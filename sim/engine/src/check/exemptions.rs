@@ -140,8 +140,8 @@ exemptions! {
          not.",
     Frozen in "guides/leases":
         "No lease can stop a virtual machine that is frozen together with its clock",
-    OverlapBeforeChange in "guides/leases":
-        "`concurrency: allow`, `--force`, and a job for several nodes overlap on purpose",
+    OverlapBeforeChange in "reference/runs":
+        "Runs that are already active together go on, and their retries can overlap.",
     LeaseForgotten in "guides/leases":
         "If a node comes back with an older copy of its disk, and no longer knows a run, that run \
          stays active until its lease has expired.",
