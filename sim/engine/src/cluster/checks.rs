@@ -67,6 +67,9 @@ impl Sim {
             if !is_of_copy {
                 let since = it.voter_changes.steady_since();
                 it.member_requests.note_member_request(view, &it.protocol, since, seen);
+                if let Observation::Snapshot { host, index } = *seen {
+                    it.protocol.on_snapshot(view, host, index);
+                }
             }
             !is_of_copy
         })

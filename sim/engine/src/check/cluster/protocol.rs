@@ -137,6 +137,14 @@ impl Protocol {
         server.repaired = at.max(server.repaired);
     }
 
+    /// Raft waits for a received snapshot until it is durable. If the disk was full, that is only
+    /// at the next attempt after the repair.
+    pub(crate) fn on_snapshot(&mut self, view: &View<'_>, host: usize, index: LogIndex) {
+        if view.status_of(host).is_some_and(|it| it.applied < Some(index)) {
+            self.on_repair(host, view.now);
+        }
+    }
+
     /// Returns since when and until when the server on `host` has answered every heartbeat in time.
     pub(crate) fn streak(&self, host: usize) -> (Mono, Mono) {
         self.servers.get(&host).map(|it| it.streak).unwrap_or_default()
