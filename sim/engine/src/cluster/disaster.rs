@@ -282,6 +282,9 @@ impl Sim {
             if has_other_zone && job.spec.timezone.is_empty() {
                 continue;
             }
+            if !disaster.is_restored && reports::is_replaced((data, &state), job, *time) {
+                continue;
+            }
             let is_kept =
                 last.and_then(|it| it.job(name)).is_some_and(|it| it.created == job.created);
             let has_started = (is_kept && !job.spec.is_workflow())

@@ -32,6 +32,15 @@ pub(super) fn undecided_times(data: &State, loss: Wall) -> BTreeSet<(JobName, Wa
     times.collect()
 }
 
+/// Returns whether entries that `data` has not applied may have taken a future time from a job, by
+/// a change of its time zone or calendars. What is due at such a change stays due.
+pub(super) fn is_replaced((data, state): (&State, &State), job: &Job, time: Wall) -> bool {
+    let has_other_zone = job.spec.timezone.is_empty() && state.timezone() != data.timezone();
+    let has_other_days =
+        job.spec.rules().calendars.iter().any(|it| state.calendar(it) != data.calendar(it));
+    time > data.last_stamp() && (has_other_zone || has_other_days)
+}
+
 pub(super) fn read(store: &Store, (job, select): (JobName, Select)) -> Page {
     store.page(&Query { job, open: Vec::new(), select }).unwrap_or_default()
 }
