@@ -169,6 +169,8 @@ exemptions! {
         "A step with `for_each` or several nodes gives a list",
     CallerMarked in "guides/rerun":
         "A mark does not cover the runs of other jobs that the marked work has called.",
+    IntervalSetBack in "guides/report":
+        "for a job with `@every`, before the cluster's clock was set back",
     WrongClocks in "internals/guarantees":
         "The guarantees assume that a majority of the servers keeps its synced data and has \
          correct clocks.",

@@ -289,13 +289,8 @@ impl Sim {
                 last.and_then(|it| it.job(name)).is_some_and(|it| it.created == job.created);
             let has_started = (is_kept && !job.spec.is_workflow())
                 .then(|| disaster.due.contains(&(name.clone(), *time)));
-            reports::wrong_report(
-                (&state, store),
-                (name, *time),
-                has_started,
-                disaster.is_restored,
-            )
-            .map_or(Ok(()), Err)?;
+            reports::wrong_report((&state, store), (job, *time), has_started, disaster.is_restored)
+                .map_or(Ok(()), Err)?;
         }
         let runs = data.open().filter(|it| it.id == it.run());
         self.workload.runs = runs.map(|it| (it.job.clone(), it.id)).collect();

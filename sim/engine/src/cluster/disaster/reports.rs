@@ -17,6 +17,8 @@ use cronclave_core::time::Wall;
 use cronclave_scheduler::planning::reruns::result::LeftOut;
 use cronclave_scheduler::planning::reruns::{Planner, Selection};
 
+use crate::check::exemptions::Exemption;
+
 /// Returns the scheduled times before `loss` about which `data` has no result.
 pub(super) fn undecided_times(data: &State, loss: Wall) -> BTreeSet<(JobName, Wall)> {
     let roots = data.jobs().filter(|it| !it.spec.is_child() && !it.spec.disabled);
@@ -46,13 +48,14 @@ pub(super) fn read(store: &Store, (job, select): (JobName, Select)) -> Page {
 }
 
 /// Returns what is wrong with the report about a time. `has_started` says whether the lost cluster
-/// has started a process for it, if that is known.
+/// has started a process for it, if that is known. `old` is the job as the data has it.
 pub(super) fn wrong_report(
     (state, store): (&State, &Store),
-    (job, time): (&JobName, Wall),
+    (old, time): (&Job, Wall),
     has_started: Option<bool>,
     is_restored: bool,
 ) -> Option<String> {
+    let job = &old.spec.name;
     let mut options = Options::new(time, time, Zone::UTC, Role::whole(Rank::Viewer));
     (options.jobs, options.details) = (vec![job.to_string()], Some(Verdict::ALL.to_vec()));
     let mut reporter = Reporter::new(state, options, state.last_stamp()).ok()?;
@@ -69,7 +72,13 @@ pub(super) fn wrong_report(
                 || it.spec.timezone.is_empty()
         };
         let is_in_gap = has_gap && is_restored && may_be_edited(state.job(job)?);
-        return (!is_in_gap).then(|| format!("the report does not list {time} of {job}"));
+        // A clock that is set back moves the anchor of an interval, and its waiting times with it.
+        // The record of those times can then cover the earlier ones.
+        let is_moved = !is_restored
+            && old.spec.schedule.contains("@every")
+            && state.job(job).is_some_and(|it| it.anchor < old.anchor);
+        let is_excused = is_in_gap || Exemption::IntervalSetBack.allows(is_moved);
+        return (!is_excused).then(|| format!("the report does not list {time} of {job}"));
     };
     // After `job clear-history`, a cancelled time can be unknown. It still is no lost work.
     let is_cancelled = line.reason.contains("deleted a success; before it: cancelled");
