@@ -348,6 +348,11 @@ fn needed(name: &NodeName, missing: &[NodeName]) -> String {
         |names: &[NodeName]| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     match missing {
         [] => format!("{name} is the only voter"),
+        _ if missing.contains(name) => format!(
+            "too few voters are healthy to agree to the removal of {name}. Start or repair these \
+             first: {}",
+            list(missing)
+        ),
         [first, ..] => format!(
             "without {name} the cluster would stop, because these voters are unhealthy or do not \
              answer: {}. Start or repair them, or remove them first: cronclave raft remove {first}",

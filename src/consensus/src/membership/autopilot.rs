@@ -275,7 +275,8 @@ impl Autopilot {
     /// Checks whether the cluster would keep a quorum without the voter `id`.
     ///
     /// # Errors
-    /// Returns the other voters that would be missing for a quorum.
+    /// Returns the voters that are missing for a quorum. `id` can be one of them if the present
+    /// voters have none, and so cannot agree to the change.
     pub fn check_without(
         &self,
         now: Mono,
@@ -286,6 +287,9 @@ impl Autopilot {
         rest.remove(&id);
         if self.can_become(now, view, &rest) {
             return Ok(());
+        }
+        if !self.can_become(now, view, &view.voters()) {
+            rest.insert(id);
         }
         let missing = view.servers.iter().filter(|server| rest.contains(&server.id));
         let missing = missing.filter(|server| !self.is_reliable(now, view, server));

@@ -190,6 +190,17 @@ fn nobody_goes_whom_the_quorum_needs_whatever_gossip_says() {
 }
 
 #[test]
+fn refusal_names_the_leaving_server_if_its_removal_needs_it() {
+    let now = Mono::ZERO + 2 * SECOND;
+    let autopilot = Autopilot::new(72 * HOUR);
+    let full = |id| Server { disk_full: true, ..server(id, Role::Voter) };
+    let servers = [server(1, Role::Voter), full(2), full(3)];
+    let missing = |count| autopilot.check_without(now, &view(&servers[..count], &[]), NodeId(2));
+    assert_eq!(missing(2), Err(vec![name("s2")]));
+    assert_eq!(missing(3), Err(vec![name("s2"), name("s3")]));
+}
+
+#[test]
 fn a_change_waits_for_answers_to_what_was_sent_since_it_was_wanted() {
     let millis = Duration::from_millis;
     let now = Mono::ZERO + millis(200);
