@@ -244,7 +244,12 @@ impl Accounts {
             account.may_lack_reruns |= self.may_outlive_reruns(run);
             account.add(RunResults { is_regular: run.is_regular_for(time), ..run.results.clone() });
         }
-        if account.regular().is_some_and(|run| !run.has_run) {
+        // A skip at a recovery is unknown. A time that was missed or has failed keeps its values,
+        // as in the accounts from which problems and alerts follow.
+        let is_skipped = |run: &RunResults| {
+            !run.has_run && matches!(run.verdict(), Verdict::Skipped | Verdict::Unknown)
+        };
+        if account.regular().is_some_and(is_skipped) {
             // No client gives values to a run that follows its parents: it has the defaults.
             let is_following = |run: &RecordedRun| {
                 run.records[0].trigger == Trigger::Parent && !run.results.follows_variant

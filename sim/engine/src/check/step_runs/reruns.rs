@@ -167,8 +167,15 @@ impl Reruns {
                 })
                 .max_by_key(|it| it.id)
         };
-        regular
-            .min_by_key(|it| it.id)
+        let first = regular.min_by_key(|it| it.id);
+        // A run that follows its parents sets the values of its time only after a skip.
+        let own = self.ended(job, time).iter().filter(|it| !it.is_manual());
+        let decided = own.filter(|it| !it.follows_variant()).min_by_key(|it| it.id);
+        let follows = first.is_some_and(|it| it.trigger == Trigger::Parent);
+        not_begun()
+            .or(decided)
+            .filter(|it| follows && it.outcome != Outcome::Skipped)
+            .or(first)
             .or_else(not_begun)
             .is_some_and(|it| !have_same_params(it, done) && have_same_params(it, rerun))
     }
