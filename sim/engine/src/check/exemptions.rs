@@ -159,6 +159,8 @@ exemptions! {
          ten seconds.",
     SuccessForgotten in "guides/rerun":
         "failed, but the history may have deleted a success for that time",
+    RepeatAllowed in "guides/rerun":
+        "finished, and its input changes, or another run for that time has done it",
     TimeForgotten in "guides/rerun":
         "Times without a record run, unless they",
     ParametersForgotten in "guides/rerun":

@@ -211,7 +211,9 @@ impl Reruns {
                 .allows(history != Limits::default() && earlier.iter().any(begins_anew))
         };
         let is_allowed = |done: &Execution| {
-            is_forgotten(done) || is_repeated_as_lost(state, execution, (done, earlier), history)
+            is_forgotten(done)
+                || is_repeated_as_lost(state, execution, (done, earlier), history)
+                || is_repeated_for_unknown_node(state, execution, earlier, history)
         };
         if let Some(done) = earlier.iter().filter(has_done_it).find(|it| !is_allowed(it)) {
             return Some(format!("repeats the work that {} has done for {time}", done.id));
@@ -285,6 +287,25 @@ fn is_repeated_as_lost(
     let may_be_deleted = (is_whole && has_failed_later) || is_outlived;
     Exemption::SuccessForgotten
         .allows(history != Limits::default() && has_consent && may_be_deleted)
+}
+
+/// Returns whether a run may repeat the work of all nodes. If a retry got no node and its earlier
+/// attempts are deleted, the history cannot tell whose work is missing. The whole run then needs
+/// `--lost`, and its finished nodes need `--allow-repeats`, which is recorded from level 12 on.
+fn is_repeated_for_unknown_node(
+    state: &State,
+    execution: &Execution,
+    earlier: &[Arc<Execution>],
+    history: Limits,
+) -> bool {
+    let request = execution.course.request.as_ref().filter(|_| state.level() >= Level(11));
+    let has_consent = request
+        .is_some_and(|it| !it.spares_lost && (it.allows_repeats || state.level() < Level(12)));
+    let is_whole = request.is_some_and(|it| it.nodes.is_empty());
+    let may_lack_node =
+        earlier.iter().any(|it| it.is_retry() && it.node.is_none() && it.course.workflow.is_none());
+    Exemption::RepeatAllowed
+        .allows(history != Limits::default() && has_consent && is_whole && may_lack_node)
 }
 
 fn wrong_progress(state: &State, id: ExecutionId, at_once: u32) -> Option<String> {
