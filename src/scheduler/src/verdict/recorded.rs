@@ -220,6 +220,8 @@ impl Accounts {
         let is_single = first.course.workflow.is_some() || first.mark().is_some();
         results.is_incomplete = !is_single
             && (first.id != first.group || Some(first.claimed_at) < self.scan.complete_from);
+        // The history has deleted the attempts before it, and those of other nodes with them.
+        results.has_run = first.is_retry();
         let mut delays = BTreeMap::new();
         for execution in &records {
             let delay = delays.entry(results.add(execution)).or_insert(None);

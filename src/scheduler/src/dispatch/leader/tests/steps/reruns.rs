@@ -387,6 +387,22 @@ fn success_that_the_history_has_deleted_is_not_repeated() {
 }
 
 #[test]
+fn run_of_which_only_a_retry_without_a_node_remains_needs_consent() {
+    let job =
+        json!({ "schedule": "0 13 * * *", "retries": 1, "retry_delay": "1m", "retry_on": "other" });
+    let mut cluster = night(&[job]);
+    let limits = Limits { rows_per_job: 1, ..Limits::default() };
+    cluster.store = Store::open(MemoryBackend::new(), limits).unwrap();
+    cluster.end_on("a", Outcome::Succeeded);
+    cluster.end_on("b", Outcome::Succeeded);
+    cluster.end_on("c", Outcome::Failed);
+    let retry = cluster.bench.state.open().next().unwrap().clone();
+    assert!(retry.is_retry() && retry.node.is_none(), "{retry:?}");
+    cluster.cancel(retry.id);
+    assert_eq!(shown(&cluster.missing(|it| it.includes_skipped = true)), ["Lost job: whole run"]);
+}
+
+#[test]
 fn failed_retry_on_another_node_does_not_repeat_the_work_of_that_one() {
     let mut cluster =
         night(&[json!({ "schedule": "0 13 * * *", "retries": 1, "retry_on": "other" })]);
