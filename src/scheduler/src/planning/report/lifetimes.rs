@@ -113,7 +113,10 @@ impl Lifetime {
             return;
         }
         let mut version = Version::before(self.begin_oldest(at), spec);
-        match version.spec.has_schedule_of(&later) {
+        // A job with `@after` keeps its anchor under another schedule, once it has run.
+        let mut formers = self.job.iter().flat_map(|job| &job.recent.schedules);
+        let is_kept = formers.any(|it| it.until <= at && Some(it.anchor) == self.oldest().anchor);
+        match is_kept || version.spec.has_schedule_of(&later) {
             true => version.anchor = self.oldest().anchor,
             false => self.set_anchor(at),
         }

@@ -212,6 +212,27 @@ fn restored_job_has_unknown_times_before_its_restore() {
 }
 
 #[test]
+fn new_window_of_after_adds_no_time() {
+    let after = |window| json!({ "schedule": format!("@after {} <PT{window}H", minute(10)) });
+    let mut world = world_with(&after(1));
+    let spec =
+        JobSpec { name: name("b"), ..JobSpec::clone(&world.state.jobs().next().unwrap().spec) };
+    world.succeed_at([10, 25]);
+    let mut edit = Edit::new(Definition::Job(name("b"), None).into(), Arc::new(spec).into());
+    edit.progress.get_or_insert_default().cursor = Some(minute(10));
+    let timing = Timing { anchor: minute(1), next: None };
+    world.apply(Command::Transaction(Part::new(0, 1, vec![(edit, timing)])));
+    for window in [2, 3] {
+        world.succeed_at([25 + window]);
+        world.put("a", &after(window));
+        world.put("b", &after(window));
+    }
+    world.succeed_at([40]);
+    let times = Vec::from_iter(world.report(20, 40).jobs.iter().flat_map(lines));
+    assert!(times.is_empty(), "{times:?}");
+}
+
+#[test]
 fn job_that_is_restored_as_disabled_may_have_run_before() {
     let mut world = world_with(&json!({ "schedule": TEN_MINUTES, "disabled": true }));
     let spec =
