@@ -322,6 +322,11 @@ impl Accounts {
         Some(account)
     }
 
+    /// Returns the runs that steps have called for a time, oldest first.
+    pub(crate) fn calls_for(&self, time: Wall) -> impl Iterator<Item = &RunResults> {
+        self.runs_for(time).into_iter().filter(|it| is_called(&it.records[0])).map(|it| &it.results)
+    }
+
     /// Returns the runs for a scheduled time, oldest first.
     pub(crate) fn runs_for(&self, time: Wall) -> Vec<&RecordedRun> {
         let range = self.ranges.range(..=time).next_back().filter(|(_, (last, _))| *last >= time);

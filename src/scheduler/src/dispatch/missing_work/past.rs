@@ -199,7 +199,7 @@ impl Past {
     /// Returns the missing work of a time with the `given` parameters; `None` if it is done.
     ///
     /// # Errors
-    /// If a run for it has not ended, or not all of the work can run.
+    /// If a run for it has not ended, several calls can be meant, or not all of the work can run.
     pub fn of_time(
         &self,
         time: Wall,
@@ -208,7 +208,7 @@ impl Past {
     ) -> Result<Option<Work>, RepeatError> {
         let (accounts, named) = self.accounts_with(given)?;
         let former = FormerTimes::of(self, &accounts);
-        self.of_records(&accounts.with_records(time, &named), (&former, &named), terms)
+        self.of_records(&self.meant_records(&accounts, time, &named)?, (&former, &named), terms)
     }
 
     /// Returns the parameters of a time if a lost cluster may have run it, and it has no record.
@@ -221,7 +221,9 @@ impl Past {
 
     /// Returns the parameters of a time if a run for it has failed, and none has made up for that.
     pub(crate) fn failure_at(&self, time: Wall) -> Option<Values> {
-        let account = self.accounts_with(&Values::new()).ok()?.0.at(time);
+        let (accounts, named) = self.accounts_with(&Values::new()).ok()?;
+        let meant = self.meant_records(&accounts, time, &named);
+        let account = meant.map_or_else(|_| accounts.at(time), |it| it.account);
         let is_over = !account.verdict().is_success() && account.verdict() != Verdict::Pending;
         (is_over && account.has_failure()).then_some(account.params)
     }
@@ -325,7 +327,8 @@ impl Past {
         }
         work.request().is_without_children = false;
         // The children of a run with other values have done other work.
-        if account.is_uniform() || (time.records.is_empty() && named.is_empty()) {
+        let is_usual = time.records.is_empty() || self.is_for_call(time);
+        if account.is_uniform() || (is_usual && named.is_empty()) {
             work.request().spared = self.spared(account.time, &terms);
             self.check_cleared(&mut work, account.time, time.records.iter(), &terms);
         }
@@ -401,7 +404,8 @@ impl Past {
             others.find(|it| !time.account.counts(it) && may_have_effect(it) && had_named(it))?;
         let reason =
             format!("the record cannot tell whether run {} had the defaults of its day", run.group);
-        (!time.account.has_regular_run()).then(|| Repetition::of_run(reason))
+        let has_recorded_values = time.account.has_regular_run() || self.is_for_call(time);
+        (!has_recorded_values).then(|| Repetition::of_run(reason))
     }
 
     /// Returns the work that the run of `execution` has left, as far as no later run has done it.

@@ -10,6 +10,7 @@ use chrono::NaiveDate;
 
 use super::check::Repetition;
 use super::past::Past;
+use crate::dispatch::repeats::RepeatError;
 use crate::dispatch::run_times::{self, last_meant, period, zone_at};
 use crate::dispatch::timing::{Schedules, local_text, time_zone_of};
 use crate::model::backfill::TIMES_MAX;
@@ -18,7 +19,7 @@ use crate::model::late_times::Span;
 use crate::model::run_values::Values;
 use crate::state::State;
 use crate::time::{TICK, Wall};
-use crate::verdict::recorded::is_called;
+use crate::verdict::recorded::{TimeRecords, is_called};
 use crate::verdict::{Accounts, may_have_effect};
 
 /// The largest difference between two time zones, which is also longer than a day.
@@ -63,17 +64,19 @@ impl Past {
             self.recorded_times(&accounts).into_iter().filter(is_meant).map(|it| it.0),
         );
         // A job without a schedule has the times of its callers. Of several, the undone ones count.
-        if meant.is_empty()
-            && Schedules::default().unbounded(state, job).is_none()
-            && !job.spec.is_child()
-        {
+        if meant.is_empty() && self.has_times_of_callers() {
             let called = accounts.runs.iter().map(|it| &it.records[0]).filter(|it| is_called(it));
             let called = BTreeSet::from_iter(
                 called.map(|it| (it.time(), zone.local(it.time()).date_naive())),
             );
             meant.extend(called.into_iter().filter(is_meant).map(|it| it.0));
             let is_single = meant.len() == 1;
-            meant.retain(|it| is_single || !accounts.at(*it).verdict().is_success());
+            let is_done = |time| {
+                let mut calls = accounts.calls_for(time).map(|it| &it.params);
+                let first = calls.next();
+                calls.all(|it| Some(it) == first) && accounts.at(time).verdict().is_success()
+            };
+            meant.retain(|it| is_single || !is_done(*it));
         }
         let shown = |time| local_text(state, &job.spec, time);
         match meant[..] {
@@ -92,6 +95,53 @@ impl Past {
                 })
             }
         }
+    }
+
+    /// Returns whether the job gets its times neither from a schedule nor from its parents.
+    fn has_times_of_callers(&self) -> bool {
+        !self.job.spec.is_child()
+            && Schedules::default().unbounded(&self.state, &self.job).is_none()
+    }
+
+    /// Returns the records of the work that a client means by a time and the `named` parameters.
+    /// In a job without a schedule, a call with these gives the other values, like a regular run.
+    ///
+    /// # Errors
+    /// If several such calls had different values.
+    pub(super) fn meant_records(
+        &self,
+        accounts: &Accounts,
+        time: Wall,
+        named: &Values,
+    ) -> Result<TimeRecords, RepeatError> {
+        let mut records = accounts.with_records(time, named);
+        if records.account.has_regular_run() || !self.has_times_of_callers() {
+            return Ok(records);
+        }
+        let has_named =
+            |own: &Values| own.iter().all(|it| named.get(it.0).is_none_or(|v| v == it.1));
+        let calls = Vec::from_iter(accounts.calls_for(time).filter(|it| has_named(&it.params)));
+        let Some(last) = calls.last() else { return Ok(records) };
+        let (own, mut called) = (&records.account, records.account.clone());
+        called.params.extend(last.params.clone());
+        if let Some(difference) = calls.iter().find_map(|it| called.difference(it)) {
+            return Err(RepeatError::Impossible(format!(
+                "the job was called with different values for this time (run {} had {difference}): \
+                 continue one run with cronclave rerun ID, or give its values with --param",
+                last.id
+            )));
+        }
+        // A repetition of a call that is done has the present defaults, and can have work left.
+        if !(called.verdict().is_success() && own.has_failure()) {
+            records.account = called;
+        }
+        Ok(records)
+    }
+
+    /// Returns whether the account of a time has the values of a call, for lack of a schedule.
+    pub(super) fn is_for_call(&self, time: &TimeRecords) -> bool {
+        time.records.iter().any(|it| is_called(it) && time.account.counts(it))
+            && self.has_times_of_callers()
     }
 
     /// Returns whether a run of the job was for this time.

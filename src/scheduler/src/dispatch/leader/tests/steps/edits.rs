@@ -347,17 +347,71 @@ fn new_times_of_a_recorded_day_do_not_repeat_its_work() {
     assert_eq!(cluster.active(), "mail");
 }
 
+/// Returns a job without a schedule, whose step `mail` runs after `pay`.
+fn called_job(default: &str) -> Value {
+    json!({ "tags": { "dc": "1:1" }, "params": { "mode": default },
+            "steps": [{ "name": "pay" }, { "name": "mail", "parents": ["pay"] }] })
+}
+
+/// Returns a night in which `job` was called with each of these parameters, and `mail` has failed.
+fn night_of_calls(params: &[Value]) -> Cluster {
+    let mut jobs = vec![called_job("old")];
+    for (at, params) in params.iter().enumerate() {
+        let mut caller = with_steps(json!([call("job")]));
+        caller["name"] = json!(format!("caller{at}"));
+        caller["steps"][0]["executor_config"]["params"] = json!(params.to_string());
+        jobs.push(caller);
+    }
+    let mut cluster = night(&jobs);
+    let ran = cluster.finish(|it| if it == "pay" { Outcome::Succeeded } else { Outcome::Failed });
+    assert_eq!(ran.len(), 2 * params.len());
+    cluster
+}
+
 #[test]
-fn day_of_a_job_without_a_schedule_is_the_time_of_its_call() {
-    let mut caller = with_steps(json!([call("job")]));
-    caller["name"] = json!("caller");
-    let called =
-        json!({ "tags": { "dc": "1:1" }, "steps": [{ "name": "pay" }, { "name": "mail" }] });
-    let mut cluster = night(&[called, caller]);
+fn day_of_a_job_without_a_schedule_continues_its_call() {
+    let (none, given, at) = (json!({}), json!({ "mode": "given" }), time(NIGHT));
+    for (params, default, mode) in
+        [(&none, "old", "old"), (&none, "new", "old"), (&given, "old", "given")]
+    {
+        let mut cluster = night_of_calls(std::slice::from_ref(params));
+        cluster.put(called_job(default));
+        assert_eq!(cluster.past((at, at)).failure_at(at), Some(values(&json!({ "mode": mode }))));
+        for outcome in [Outcome::Failed, Outcome::Succeeded] {
+            cluster.repair("run --for", at, false).unwrap();
+            assert_eq!(
+                (&*cluster.active(), cluster.variable("mail", "PARAM_MODE")),
+                ("mail", mode)
+            );
+            cluster.finish(|_| outcome);
+        }
+        let left = cluster.past((at, at)).of_time(at, &Values::new(), &Terms::new(false));
+        assert!(left.unwrap().is_none(), "{mode}");
+    }
+}
+
+#[test]
+fn one_of_several_calls_is_chosen_by_its_values() {
+    let (cluster, at) = (night_of_calls(&[json!({}), json!({ "mode": "given" })]), time(NIGHT));
+    let refusal = cluster.refusal(&allowed());
+    assert!(refusal.contains("different values") && refusal.contains("rerun ID"), "{refusal}");
+    for (mode, continues) in [("old", true), ("given", true), ("other", false)] {
+        let given = values(&json!({ "mode": mode }));
+        let work = cluster.past((at, at)).of_time(at, &given, &Terms::new(false)).unwrap().unwrap();
+        assert_eq!(work.rest.round.map(|it| it.round.params.clone()), continues.then_some(given));
+    }
+}
+
+#[test]
+fn failed_repetition_of_a_call_that_is_done_keeps_its_work() {
+    let (mut cluster, at) = (night_of_calls(&[json!({ "mode": "given" })]), time(NIGHT));
+    cluster.repair("rerun ID", at, false).unwrap();
+    cluster.succeed("mail");
+    cluster.ask(&json!({ "for": NIGHT }));
     cluster.succeed("pay");
     cluster.fail("mail");
-    cluster.repair("run --for", time(NIGHT), false);
-    assert_eq!(cluster.active(), "mail");
+    cluster.repair("run --for", at, false).unwrap();
+    assert_eq!((&*cluster.active(), cluster.variable("mail", "PARAM_MODE")), ("mail", "old"));
 }
 
 #[test]
