@@ -62,12 +62,12 @@ impl Schedules {
     /// `anew`, the times that the present schedule has too belong to that.
     fn former_of<'a>(
         &mut self,
-        state: &State,
+        state: &'a State,
         job: &'a Job,
         time: Wall,
         anew: bool,
     ) -> Option<&'a FormerSchedule> {
-        let own = job.recent.schedules.iter().find(|it| it.since < time && time <= it.until)?;
+        let own = schedule_at(state, job, time)?;
         // The cache knows a schedule by the name and the revision of its job.
         let had_it =
             Self::default().before(state, &job.with_schedule(own), time + TICK) == Some(time);
@@ -79,10 +79,15 @@ impl Schedules {
     /// the past is calculated `anew`.
     fn period_start(&mut self, state: &State, job: &Job, time: Wall, anew: bool) -> Option<Wall> {
         let (present, formers) = (self.before(state, job, time), &job.recent.schedules);
+        let before = |former, time| Self::default().before(state, &job.with_schedule(former), time);
+        if let Some(lost) = lost_schedule(state, job, time)
+            && self.former_of(state, job, time, anew).is_some()
+        {
+            return before(lost, time);
+        }
         let Some(changed) = formers.last().map(|it| it.until.max(job.anchor)) else {
             return present;
         };
-        let before = |former, time| Self::default().before(state, &job.with_schedule(former), time);
         let own = formers.iter().find(|it| it.since < time && time <= it.until);
         let unbroken = match own {
             Some(own) if self.former_of(state, job, time, anew).is_some() => before(own, time),
@@ -133,9 +138,24 @@ impl Schedules {
     }
 }
 
+/// Returns the former schedule to which a past time of a job belongs, as far as that is known.
+fn schedule_at<'a>(state: &'a State, job: &'a Job, time: Wall) -> Option<&'a FormerSchedule> {
+    let own = job.recent.schedules.iter().find(|it| it.since < time && time <= it.until);
+    lost_schedule(state, job, time).or(own.map(|it| &**it))
+}
+
+/// Returns the former schedule by which a lost backfill has got this time.
+fn lost_schedule<'a>(state: &'a State, job: &'a Job, time: Wall) -> Option<&'a FormerSchedule> {
+    let all = state.rescheduled_backfills(job).filter(|it| it.times.contains(&time));
+    // A backfill also has the recorded times of still earlier schedules.
+    all.map(|it| &it.schedule).find(|it| {
+        Schedules::default().before(state, &job.with_schedule(it), time + TICK) == Some(time)
+    })
+}
+
 /// Returns the time zone that a job had at a past time, as far as it remembers.
 pub(super) fn zone_at(state: &State, job: &Job, time: Wall) -> Zone {
-    match job.recent.schedules.iter().find(|it| it.since < time && time <= it.until) {
+    match schedule_at(state, job, time) {
         Some(former) => time_zone_of(state, &job.with_schedule(former).spec),
         None => time_zone_of(state, &job.spec),
     }

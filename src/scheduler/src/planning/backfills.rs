@@ -165,7 +165,7 @@ impl Past {
             BackfillTimes::new(job.spec.name.clone(), job.revision, options, Arc::new(times));
         let mut plan = BackfillPlan { runs, all, notes: BTreeMap::new() };
         if begun.is_some() {
-            self.check_resume(&plan.runs, &accounts)?;
+            self.check_resume(&plan.runs, (&accounts, &former))?;
         }
         // A backfill that has begun has all values in its options, also those that nobody gave.
         let keeps_params =
@@ -181,9 +181,14 @@ impl Past {
     }
 
     /// Refuses to go on where a lost cluster may have gone on. Those times would stay left out.
-    fn check_resume(&self, runs: &BackfillTimes, accounts: &Accounts) -> Result<(), String> {
+    fn check_resume(
+        &self,
+        runs: &BackfillTimes,
+        (accounts, former): (&Accounts, &FormerTimes),
+    ) -> Result<(), String> {
         let is_in_doubt = |time: &&Wall| {
-            self.state.may_have_run(&self.job, &accounts.with_records(**time, &Values::new()))
+            let time = accounts.with_records(**time, &Values::new());
+            self.state.may_have_run(&self.job, &time) || former.may_have_run(&time)
         };
         let mut all = runs.times.iter().filter(|_| !runs.options.includes_lost).filter(is_in_doubt);
         let Some(first) = all.next() else { return Ok(()) };
@@ -214,7 +219,7 @@ impl Past {
         let mut narrow = |time| -> Result<Option<String>, String> {
             let records = accounts.with_records(time, &given);
             if is_whole {
-                self.whole_of(&records, &terms).map_err(|it| it.to_string())?;
+                self.whole_of(&records, former, &terms).map_err(|it| it.to_string())?;
                 let has_failed = Earlier::of(&records.account) == Earlier::Failed;
                 return Ok(has_failed.then(|| "the whole run, with what has succeeded".to_owned()));
             }

@@ -12,6 +12,7 @@ use crate::id::{JobName, LogIndex};
 use crate::model::job::Job;
 use crate::model::nodes::LostServers;
 use crate::model::pause_scope::Scope;
+use crate::model::recent::FormerSchedule;
 use crate::state::capacity::pauses::Pause;
 use crate::state::catalog::job_times::moved;
 use crate::state::cleared_histories::{ClearedHistories, names_to_forget};
@@ -195,6 +196,18 @@ pub(crate) struct Gap {
     /// restore. Empty below level 12.
     #[serde(default, rename = "names@2")]
     pub(super) names: OrdMap<JobName, LogIndex>,
+    /// The backfills that a recovery has stopped, by their jobs. Empty below level 12.
+    #[serde(default, rename = "backfills@2")]
+    pub(super) backfills: BTreeMap<JobName, Arc<LostBackfill>>,
+}
+
+/// The times of a backfill that a lost cluster may have finished. They keep their days when the job
+/// gets another schedule, as the times with records do.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct LostBackfill {
+    /// The schedule of the job at the recovery, with the name of its time zone.
+    pub(crate) schedule: FormerSchedule,
+    pub(crate) times: BTreeSet<Wall>,
 }
 
 impl Gap {
@@ -214,6 +227,7 @@ impl Gap {
         for name in names_to_forget(&self.names, |it| *it, jobs) {
             self.names.remove(&name);
             self.planned.remove(&name);
+            self.backfills.remove(&name);
             Arc::make_mut(&mut self.followers).remove(&name);
         }
     }
@@ -230,6 +244,7 @@ impl Gap {
             planned: prefixes.iter().flat_map(|it| part(&self.planned, it)).collect(),
             followers: Arc::new(prefixes.iter().flat_map(|it| part(&self.followers, it)).collect()),
             names: under(&self.names, prefixes),
+            backfills: prefixes.iter().flat_map(|it| part(&self.backfills, it)).collect(),
             ..*self
         }
     }

@@ -95,9 +95,11 @@ pub(crate) async fn time(
         check_approvals(&asked, &name, job.spec.rules().steps.all()).await?;
         let period = period(&body.time, &time_zone_of(&view.state, &job.spec), asked.begun);
         let period = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
-        // A night keeps its date after a change of the time zone.
+        // A night keeps its date after a change of the time zone, also one of a lost backfill.
         let meant = missing_work::read_meant(&asked, (&view.state, job), &body.time).await?.ok();
-        let recorded = meant.as_ref().filter(|(past, time)| past.has_record(*time));
+        let recorded = meant.as_ref().filter(|(past, time)| {
+            past.has_record(*time) || !(job.spec.is_child() || (period.0..=period.1).contains(time))
+        });
         let period = recorded.map_or(period, |(_, time)| (*time, *time));
         let planner =
             missing_work::read_history(&asked, &view.state, Selection::for_mark(&name, period))

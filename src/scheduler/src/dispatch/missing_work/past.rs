@@ -60,7 +60,8 @@ impl Past {
     /// Begins to read a period, and the times around it whose runs may have done its work. `state`
     /// must not be newer than the history.
     pub fn new(state: &State, job: &Job, (from, to): (Wall, Wall)) -> Self {
-        let margin = if had_other_schedule(job, (from, to)) { ZONES_APART } else { Duration::ZERO };
+        let margin =
+            if had_other_schedule(state, job, (from, to)) { ZONES_APART } else { Duration::ZERO };
         let (mut schedules, from, to) = (Schedules::default(), from - margin, to + margin);
         let from = schedules.before(state, job, from).unwrap_or(from);
         let to = schedules.unbounded(state, job).and_then(|next| next(to)).unwrap_or(to);
@@ -215,8 +216,9 @@ impl Past {
     pub(crate) fn unrecorded_doubt(&self, time: Wall) -> Option<Values> {
         let (accounts, named) = self.accounts_with(&Values::new()).ok()?;
         let time = accounts.with_records(time, &named);
-        (time.records.is_empty() && self.state.may_have_run(&self.job, &time))
-            .then_some(time.account.params)
+        let may_have_run = self.state.may_have_run(&self.job, &time)
+            || FormerTimes::of(self, &accounts).may_have_run(&time);
+        (time.records.is_empty() && may_have_run).then_some(time.account.params)
     }
 
     /// Returns the parameters of a time if a run for it has failed, and none has made up for that.
@@ -247,11 +249,21 @@ impl Past {
     /// latter is [`RepeatError::Active`].
     pub fn whole(&self, time: Wall, given: &Values, terms: &Terms) -> Result<Work, RepeatError> {
         let (accounts, named) = self.accounts_with(given)?;
-        self.whole_of(&accounts.with_records(time, &named), terms)
+        let former = FormerTimes::of(self, &accounts);
+        self.whole_of(&accounts.with_records(time, &named), &former, terms)
     }
 
-    pub(crate) fn whole_of(&self, time: &TimeRecords, terms: &Terms) -> Result<Work, RepeatError> {
-        let work = Work::whole(&self.state, &self.job, time, terms).complete()?;
+    pub(crate) fn whole_of(
+        &self,
+        time: &TimeRecords,
+        former: &FormerTimes,
+        terms: &Terms,
+    ) -> Result<Work, RepeatError> {
+        let mut work = Work::whole(&self.state, &self.job, time, terms);
+        if former.may_have_run(time) {
+            work.doubt(terms);
+        }
+        let work = work.complete()?;
         // The history can be newer than the state.
         let is_pending = time.account.verdict() == Verdict::Pending;
         let time = time.account.time;
@@ -320,6 +332,9 @@ impl Past {
         }
         let terms = Terms { may_begin_anew: true, ..terms.clone() };
         let mut work = Work::of(&self.state, &self.job, time, &terms)?;
+        if former.may_have_run(time) {
+            work.doubt(&terms);
+        }
         work.check_damage(&self.job, time, &terms);
         let overlap = time.records.is_empty().then(|| former.overlap(self, account.time)).flatten();
         for unclear in overlap.into_iter().chain(self.by_other_defaults(time, named)) {

@@ -1,7 +1,8 @@
 //! The scheduled times that a job has had, whatever its schedule and its time zone are now.
 //!
 //! A night keeps the time and the date with which it was recorded. So after a new schedule, a day
-//! means the time that was recorded on it, and not the one that the job would have today.
+//! means the time that was recorded on it, and not the one that the job would have today. The
+//! same holds for a time that a lost cluster may have run, although it has no record here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::model::run_values::Values;
 use crate::state::State;
 use crate::time::{TICK, Wall};
 use crate::verdict::recorded::{TimeRecords, is_called};
-use crate::verdict::{Accounts, may_have_effect};
+use crate::verdict::{Accounts, Verdict, may_have_effect};
 
 /// The largest difference between two time zones, which is also longer than a day.
 pub(super) const ZONES_APART: Duration = Duration::from_secs(26 * 3_600);
@@ -39,7 +40,8 @@ impl Past {
         let roots = roots.iter().filter(|_| job.spec.is_child()).filter_map(|it| state.job(it));
         // The records of such a day can be many, and would give no other answer.
         let is_frequent = |it: &Job| {
-            !had_other_schedule(it, (from, to)) && times_in(state, it, (from, to), 2).len() > 1
+            !had_other_schedule(state, it, (from, to))
+                && times_in(state, it, (from, to), 2).len() > 1
         };
         if roots.map(|it| &**it).chain([job]).any(is_frequent) {
             run_times::meant_by(state, job, text, now)?;
@@ -149,21 +151,27 @@ impl Past {
         !self.accounts(Values::new()).runs_for(time).is_empty()
     }
 
-    /// Returns the scheduled times that have records, each with the date that its run had.
+    /// Returns the scheduled times that have records, or would have some in a lost cluster, each
+    /// with the date that its run had.
     fn recorded_times(&self, accounts: &Accounts) -> BTreeMap<Wall, NaiveDate> {
         let (state, job, mut all) = (&self.state, &self.job, BTreeMap::new());
         // Without a schedule, each time that a client chooses is other work.
         let is_scheduled =
             !job.spec.is_child() && Schedules::default().unbounded(state, job).is_some();
+        let day = |time| zone_at(state, job, time).local(time).date_naive();
         for run in accounts.runs.iter().filter(|it| it.results.is_regular || is_scheduled) {
             let first = &run.records[0];
             let written =
                 first.course.workflow.as_ref().and_then(|it| it.times.time.get(..10)?.parse().ok());
             let times = first.span.map_or_else(|| vec![first.time()], |it| self.times_of(it));
             for time in times.into_iter().filter(|_| !is_called(first)) {
-                let day = || zone_at(state, job, time).local(time).date_naive();
-                all.entry(time).or_insert_with(|| written.unwrap_or_else(day));
+                all.entry(time).or_insert_with(|| written.unwrap_or_else(|| day(time)));
             }
+        }
+        let (from, to) = self.period;
+        let backfills = state.rescheduled_backfills(job).filter(|_| is_scheduled && from <= to);
+        for &time in backfills.flat_map(|it| it.times.range(from..=to)) {
+            all.entry(time).or_insert_with(|| day(time));
         }
         all
     }
@@ -180,11 +188,11 @@ impl Past {
 }
 
 /// Returns whether a job has had another schedule within a day of a period.
-pub(super) fn had_other_schedule(job: &Job, (from, to): (Wall, Wall)) -> bool {
-    job.recent
-        .schedules
-        .iter()
-        .any(|it| it.since <= to + ZONES_APART && from - ZONES_APART <= it.until)
+pub(super) fn had_other_schedule(state: &State, job: &Job, (from, to): (Wall, Wall)) -> bool {
+    let (from, to) = (from - ZONES_APART, to + ZONES_APART);
+    let is_near = |times: &BTreeSet<Wall>| times.range(from..).next().is_some_and(|it| *it <= to);
+    job.recent.schedules.iter().any(|it| it.since <= to && from <= it.until)
+        || state.rescheduled_backfills(job).any(|it| is_near(&it.times))
 }
 
 /// Returns the first `most` scheduled times of a job in a period.
@@ -204,6 +212,8 @@ pub(crate) struct FormerTimes {
     moved: BTreeMap<Wall, Wall>,
     /// The other former times with an effect, each with the period that it may have covered.
     unmatched: BTreeMap<Wall, (Wall, Wall)>,
+    /// As `unmatched`, for the former times that a lost cluster may have run.
+    in_doubt: BTreeMap<Wall, (Wall, Wall)>,
     /// The former times that have failed, and that no present one stands for.
     pub(crate) failed: Vec<Wall>,
 }
@@ -229,13 +239,19 @@ impl FormerTimes {
             match present.filter(|it| counts[day] == 1 && !recorded.contains_key(it)) {
                 Some(present) => drop(it.moved.insert(present, time)),
                 None => {
-                    let account = accounts.at(time);
+                    let records = accounts.with_records(time, &Values::new());
+                    let account = &records.account;
                     it.failed.extend(
                         (account.has_failure() && !account.verdict().is_success()).then_some(time),
                     );
                     let later = next(time).map_or(to, |it| it.max(to)).min(job.cursor);
                     it.unmatched
                         .extend(with_effect.contains(&time).then_some((time, (from, later))));
+                    let is_lost = matches!(account.verdict(), Verdict::Lost | Verdict::Unknown)
+                        && records.records.iter().any(|it| it.course.is_in_doubt);
+                    if is_lost || state.may_have_run(job, &records) {
+                        it.in_doubt.insert(time, (from, later.max(to)));
+                    }
                 }
             }
         }
@@ -247,14 +263,23 @@ impl FormerTimes {
         self.moved.get(&time).copied().unwrap_or(time)
     }
 
+    /// Returns whether a lost cluster may have done the work of a time under a former one.
+    pub(crate) fn may_have_run(&self, time: &TimeRecords) -> bool {
+        time.records.is_empty() && covering(&self.in_doubt, time.account.time).is_some()
+    }
+
     /// Returns the finding for a time without a record whose work a former time may have done.
     pub(crate) fn overlap(&self, past: &Past, time: Wall) -> Option<Repetition> {
-        let near = [self.unmatched.range(..time).next_back(), self.unmatched.range(time..).next()];
-        let (former, _) =
-            near.into_iter().flatten().find(|it| (it.1.0..=it.1.1).contains(&time))?;
+        let former = covering(&self.unmatched, time)?;
         Some(Repetition::of_run(format!(
             "the record cannot tell whether the run for {}, by an earlier schedule, has done it",
-            local_text(&past.state, &past.job.spec, *former)
+            local_text(&past.state, &past.job.spec, former)
         )))
     }
+}
+
+/// Returns the former time whose period contains `time`.
+fn covering(periods: &BTreeMap<Wall, (Wall, Wall)>, time: Wall) -> Option<Wall> {
+    let near = [periods.range(..time).next_back(), periods.range(time..).next()];
+    near.into_iter().flatten().find(|it| (it.1.0..=it.1.1).contains(&time)).map(|it| *it.0)
 }

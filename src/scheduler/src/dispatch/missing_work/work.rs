@@ -113,14 +113,14 @@ impl Work {
             (_, _, []) => Start::Whole,
             (_, _, nodes) => Start::Nodes(nodes),
         };
-        let Findings { mut lost, repeats } = Findings::of(time, start, &terms.from);
+        let Findings { lost, repeats } = Findings::of(time, start, &terms.from);
         // A whole run has the consent to repeat a success.
         let is_whole = terms.from == RepeatFrom::Start;
         let may_be_done = !is_whole && time.account.may_lack_success();
         let has_rival =
             !(is_whole && time.account.verdict().is_success()) && time.has_newer_run_in_doubt();
         if lost.is_empty() && (may_be_done || has_rival || state.may_have_run(job, time)) {
-            lost.extend(self.pieces.iter().map(|it| MissingPiece { lost: true, ..it.clone() }));
+            self.doubt(terms);
         }
         repeats.into_iter().for_each(|it| self.add_repeat(it, terms));
         self.add_lost(lost, terms);
@@ -133,6 +133,12 @@ impl Work {
             let reason = "a success may lie in the gap that damage has left in the history";
             self.add_repeat(Repetition::of_run(reason.to_owned()), terms);
         }
+    }
+
+    /// Lets all its pieces count as lost.
+    pub(super) fn doubt(&mut self, terms: &Terms) {
+        let lost = self.pieces.iter().map(|it| MissingPiece { lost: true, ..it.clone() });
+        self.add_lost(lost.collect(), terms);
     }
 
     pub(super) fn add_repeat(&mut self, repeat: Repetition, terms: &Terms) {

@@ -23,11 +23,12 @@ use crate::model::backfill::{Backfill, BackfillStatus};
 use crate::model::execution::{Absence, Execution, Outcome, RunResult};
 use crate::model::job::Job;
 use crate::model::predecessors::PREDECESSORS_MAX;
+use crate::model::recent::FormerSchedule;
 use crate::model::run_values::Values;
 use crate::model::served_times::Served;
 use crate::state::State;
 use crate::state::flows::joins::{Ending, Join};
-use crate::state::incidents::{Gap, JUMP_MIN, MAY_HAVE_RUN};
+use crate::state::incidents::{Gap, JUMP_MIN, LostBackfill, MAY_HAVE_RUN};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
@@ -48,8 +49,8 @@ impl State {
         let ended = self.incidents.recovery.take_if(|_| stamp != Wall::default());
         let Some((from, index)) = ended else { return };
         let (jobs, followers) = (LogIndex::default()..=index, Arc::new(self.coming_followers()));
-        let (planned, names) = (BTreeMap::new(), OrdMap::new());
-        let mut gap = Gap { from, until: turn.stamp, jobs, planned, followers, names };
+        let (planned, names, backfills) = Default::default();
+        let mut gap = Gap { from, until: turn.stamp, jobs, planned, followers, names, backfills };
         self.stop_backfills(turn, &mut gap);
         for job in gap.planned.keys().chain(gap.followers.keys()) {
             gap.unfinished(job).for_each(|it| self.incidents.add_unknown(it.into_inner()));
@@ -165,8 +166,8 @@ impl State {
         // Jobs without times of their own need a gap too, since they come without their history.
         let Some(from) = first.or(latest) else { return };
         let jobs = turn.index..=turn.index;
-        let followers = Arc::default();
-        self.add_gap(turn, Gap { from, until: turn.stamp, jobs, planned, followers, names });
+        let (until, (followers, backfills)) = (turn.stamp, Default::default());
+        self.add_gap(turn, Gap { from, until, jobs, planned, followers, names, backfills });
         for job in moved {
             self.store_job(turn, Arc::new(job));
         }
@@ -202,6 +203,9 @@ impl State {
             gap.add_name(to, turn.index, self.catalog.jobs());
             if let Some(period) = gap.planned.get(from).copied() {
                 gap.add_planned(to.clone(), period);
+            }
+            if let Some(backfill) = gap.backfills.get(from).cloned() {
+                gap.backfills.insert(to.clone(), backfill);
             }
             if let Some(times) = gap.followers.get(from).cloned() {
                 Arc::make_mut(&mut gap.followers).entry(to.clone()).or_default().extend(times);
@@ -251,6 +255,15 @@ impl State {
                 self.all_calls(&name).for_each(|it| gap.add_planned(it, (first, last)));
                 gap.add_planned(name, (first, last));
             }
+        }
+        if let Some(own) = self.job(job).filter(|_| backfill.rerun.is_none()) {
+            let mut schedule = FormerSchedule::default();
+            (schedule.schedule, schedule.timezone) =
+                (own.spec.schedule.to_string(), self.zone_name_of(own));
+            (schedule.calendars, schedule.anchor) =
+                (own.spec.rules().calendars.clone(), own.anchor);
+            let times = backfill.plan.times.iter().copied().collect();
+            gap.backfills.insert(job.clone(), Arc::new(LostBackfill { schedule, times }));
         }
         // A rerun of a time without a record has the default parameters.
         let defaults = self.job(job).map(|it| it.spec.rules().params.with_defaults(Values::new()));

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use crate::id::JobName;
-use crate::model::execution::Execution;
+use crate::model::execution::{Execution, Outcome};
 use crate::model::job::Job;
 use crate::model::lineage::Purpose;
 use crate::model::nodes::LostServers;
 use crate::model::served_times::Served;
+use crate::schedule::is_default_zone;
 use crate::state::State;
-use crate::state::incidents::{Correction, Gap};
+use crate::state::incidents::{Correction, Gap, LostBackfill};
 use crate::time::{TICK, Wall};
 use crate::verdict::recorded::TimeRecords;
 
@@ -121,10 +122,32 @@ impl State {
         times
     }
 
+    /// Returns the lost backfills of a job that has got another schedule or time zone since.
+    pub(crate) fn rescheduled_backfills<'a>(
+        &'a self,
+        job: &'a Job,
+    ) -> impl Iterator<Item = &'a LostBackfill> {
+        let all = self.gaps_of(job).filter_map(|gap| gap.backfills.get(&job.spec.name));
+        all.map(|it| &**it).filter(|LostBackfill { schedule: then, .. }| {
+            !job.spec.is_child()
+                && (*then.schedule != *job.spec.schedule || then.timezone != self.zone_name_of(job))
+        })
+    }
+
+    /// Returns the job's field `timezone`, or the time zone of the cluster if it stands for that.
+    pub(in crate::state) fn zone_name_of(&self, job: &Job) -> String {
+        match is_default_zone(&job.spec.timezone) {
+            true => self.default_zone().name().to_owned(),
+            false => job.spec.timezone.to_string(),
+        }
+    }
+
     /// Returns whether a lost cluster may have done work for a time that its records do not show.
     /// That ends when a run with the user's consent has started since. A called run needs none.
     pub(crate) fn may_have_run(&self, job: &Job, time: &TimeRecords) -> bool {
         let (at, is_unrecorded) = (time.account.time, !time.account.has_regular_run());
+        // An edit during a pause records the times that wait as missed, also those of a gap.
+        let is_missed = || time.records.iter().any(|it| it.outcome == Outcome::Missed);
         self.gaps_of(job).any(|gap| {
             let is_planned = gap.is_unfinished(&job.spec.name, at);
             // The times of a child or a called job are those of other runs, and can be older.
@@ -144,7 +167,8 @@ impl State {
                 let decided = it.started_at.or(it.finished_at.filter(|_| it.mark().is_some()));
                 decided > Some(gap.until) && !it.course.is_in_doubt && it.caller().is_none()
             };
-            (is_planned || (is_in_gap && is_unrecorded)) && !time.has_consent(is_newer)
+            let is_undecided = is_unrecorded || (gap.from < at && is_missed());
+            (is_planned || (is_in_gap && is_undecided)) && !time.has_consent(is_newer)
         })
     }
 

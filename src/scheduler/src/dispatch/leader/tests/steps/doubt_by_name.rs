@@ -6,9 +6,11 @@ use super::missing_work::NIGHT;
 use super::reruns::{HOUR, child, daily, night};
 use super::*;
 use crate::dispatch::missing_work::{Past, Terms};
+use crate::dispatch::timing::Schedules;
 use crate::model::access::{AccessChange, Rank, Role};
 use crate::model::backfill::BackfillOptions;
 use crate::model::definitions::{Definition, Edit};
+use crate::model::pause_scope::Scope;
 use crate::model::teams::Team;
 use crate::model::workflow_run::RepeatFrom;
 use crate::planning::plan::edits::with_timings_after;
@@ -235,5 +237,98 @@ fn job_that_an_active_run_had_still_to_call_needs_consent() {
         cluster.put(daily("other", 20));
         cluster.recover(HOUR);
         assert_eq!(cluster.objection().contains("add --lost"), !has_called);
+    }
+}
+
+/// Returns a recovered cluster whose backfill had still to run the 2nd and the 3rd of December.
+fn with_lost_backfill(param: &str) -> Cluster {
+    let (from, to) = (time("2026-12-01T00:00:00Z"), time("2026-12-03T23:59:59Z"));
+    let mut cluster = night(&[scheduled("0 13 * * *", ""), child("next", &["job"])]);
+    cluster.succeed("job next");
+    let mut options = changed!(BackfillOptions::default(), from = from, to = to);
+    options.params = values(&json!({ "p": param }));
+    let plan = cluster.past((from, to)).backfill(options, None, cluster.bench.now.wall).unwrap();
+    cluster.command(RunCommand::Backfill(plan.runs)).unwrap();
+    cluster.recover(HOUR);
+    cluster.succeed("job");
+    cluster
+}
+
+fn scheduled(schedule: &str, zone: &str) -> Value {
+    json!({ "schedule": schedule, "timezone": zone,
+            "params": { "p": "a" }, "tags": { "dc": "1:1" } })
+}
+
+impl Cluster {
+    /// Asserts that what `text` means runs only with consent, also as a whole. Returns that time.
+    fn assert_lost(&self, text: &str) -> Wall {
+        let ((past, at), given) = (self.meant(text), Values::new());
+        let terms = |lost| Terms::new(lost).with_repeats(true);
+        let missing = |lost| past.of_time(at, &given, &terms(lost)).map(drop);
+        let whole = |lost| past.whole(at, &given, &terms(lost)).map(drop);
+        for refusal in [missing(false), whole(false)] {
+            assert!(refusal.is_err_and(|it| it.to_string().contains("add --lost")), "{text}");
+        }
+        assert!(missing(true).is_ok() && whole(true).is_ok(), "{text}");
+        at
+    }
+
+    /// Returns the number of runs of a new or the resumed backfill for those two days, in UTC.
+    fn backfill_len(&self, is_resumed: bool) -> Result<usize, String> {
+        let paused = self.bench.state.backfill_of(&job_name("job")).unwrap();
+        let mut options = paused.plan.options.clone();
+        options.from = options.from + HOUR * 24;
+        let (past, now) = (self.past((options.from, options.to)), self.bench.now.wall);
+        Ok(past.backfill(options, is_resumed.then_some(&**paused), now)?.runs.times.len())
+    }
+}
+
+#[test]
+fn days_of_a_lost_backfill_keep_their_times_after_a_new_schedule() {
+    let edits = [("0 5 * * *", ""), ("0 20 * * *", ""), ("0 20 * * *", "Pacific/Auckland")];
+    for (param, (schedule, zone)) in ["a", "b"].into_iter().flat_map(|p| edits.map(|it| (p, it))) {
+        let mut cluster = with_lost_backfill(param);
+        cluster.put(scheduled(schedule, zone));
+        for day in ["2026-12-02", "2026-12-03"] {
+            assert_eq!(cluster.assert_lost(day), time(&format!("{day}T13:00:00Z")), "{schedule}");
+        }
+        assert_eq!(cluster.backfill_len(false), Ok(0));
+        assert!(cluster.backfill_len(true).unwrap_err().contains("and 1 more times: lost"));
+        let last = time("2026-12-03T13:00:00Z");
+        cluster.repair("run --for", last, true).unwrap();
+        let (state, job) = (&cluster.bench.state, cluster.job());
+        let times = Schedules::default().times_for(state, &job, last, true);
+        assert_eq!(times.time, "2026-12-03T13:00:00Z");
+        cluster.succeed("job next");
+        assert_eq!(cluster.meant("2026-12-03").1, last);
+        cluster.repair("run --for", last + HOUR * 24, false).unwrap();
+    }
+}
+
+#[test]
+fn all_new_times_on_a_day_of_a_lost_backfill_need_consent() {
+    let mut cluster = with_lost_backfill("a");
+    cluster.put(scheduled("0 5,20 * * *", ""));
+    cluster.assert_lost("2026-12-02T05:00:00Z");
+    cluster.assert_lost("2026-12-03T20:00:00Z");
+    assert_eq!(cluster.backfill_len(false), Ok(0));
+    assert!(cluster.backfill_len(true).unwrap_err().contains("and 3 more times: lost"));
+}
+
+#[test]
+fn day_of_a_time_in_the_gap_needs_consent_after_a_new_schedule() {
+    for (is_paused, schedule) in
+        [false, true].into_iter().flat_map(|it| [(it, "0 5 * * *"), (it, "0 5,6 * * *")])
+    {
+        let mut cluster = Cluster::new(daily("job", 13));
+        if is_paused {
+            let (scope, reason) = (Scope::Job(job_name("job")), String::new());
+            cluster.apply(Command::Rule(ClusterRule::Pause { scope, reason, allows_edits: true }));
+        }
+        cluster.recover(HOUR * 2);
+        cluster.put(scheduled(schedule, ""));
+        cluster.apply(Command::Rule(ClusterRule::Resume { scope: Scope::Job(job_name("job")) }));
+        cluster.pass(MINUTE);
+        cluster.assert_lost("2026-12-24T05:00:00Z");
     }
 }
