@@ -1,10 +1,11 @@
 //! Gaps, lost servers, and the newest backup.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::id::JobName;
 use crate::model::execution::{Execution, Outcome};
-use crate::model::job::Job;
+use crate::model::job::{Job, JobSpec};
 use crate::model::lineage::Purpose;
 use crate::model::nodes::LostServers;
 use crate::model::served_times::Served;
@@ -151,8 +152,11 @@ impl State {
         self.gaps_of(job).any(|gap| {
             let is_planned = gap.is_unfinished(&job.spec.name, at);
             // The times of a child or a called job are those of other runs, and can be older.
+            let calls = |it: &Arc<JobSpec>| {
+                it.rules().steps.links().any(|link| link.is_call && link.job == job.spec.name)
+            };
             let follows_others =
-                || job.spec.is_child() || self.jobs_linking(&job.spec.name).next().is_some();
+                || job.spec.is_child() || self.jobs_linking(&job.spec.name).any(calls);
             // The record of a run that was lost before the gap may be gone.
             let lacks_history = || {
                 !gap.jobs.contains(&job.created)

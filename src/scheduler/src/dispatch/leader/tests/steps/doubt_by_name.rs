@@ -332,3 +332,12 @@ fn day_of_a_time_in_the_gap_needs_consent_after_a_new_schedule() {
         cluster.assert_lost("2026-12-24T05:00:00Z");
     }
 }
+
+#[test]
+fn job_for_which_a_step_only_waits_needs_no_consent() {
+    let step = json!({ "name": "wait", "executor": "wait", "executor_config": { "job": "job" } });
+    let mut cluster = night(&[daily("job", 13), json!({ "name": "other", "steps": [step] })]);
+    cluster.succeed("job");
+    cluster.recover(HOUR);
+    cluster.repair("run --for", time(NIGHT) - HOUR * 24, false).unwrap();
+}
