@@ -68,9 +68,7 @@ impl Schedules {
         anew: bool,
     ) -> Option<&'a FormerSchedule> {
         let own = schedule_at(state, job, time)?;
-        // The cache knows a schedule by the name and the revision of its job.
-        let had_it =
-            Self::default().before(state, &job.with_schedule(own), time + TICK) == Some(time);
+        let had_it = has_time(state, &job.with_schedule(own), time);
         (had_it && !(anew && self.before(state, job, time + TICK) == Some(time))).then_some(own)
     }
 
@@ -80,10 +78,11 @@ impl Schedules {
     fn period_start(&mut self, state: &State, job: &Job, time: Wall, anew: bool) -> Option<Wall> {
         let (present, formers) = (self.before(state, job, time), &job.recent.schedules);
         let before = |former, time| Self::default().before(state, &job.with_schedule(former), time);
-        if let Some(lost) = lost_schedule(state, job, time)
-            && self.former_of(state, job, time, anew).is_some()
+        // Only a backfill gives a schedule times outside the period in which the job had it.
+        if let Some(former) = self.former_of(state, job, time, anew)
+            && !(former.since < time && time <= former.until)
         {
-            return before(lost, time);
+            return before(former, time);
         }
         let Some(changed) = formers.last().map(|it| it.until.max(job.anchor)) else {
             return present;
@@ -140,17 +139,30 @@ impl Schedules {
 
 /// Returns the former schedule to which a past time of a job belongs, as far as that is known.
 fn schedule_at<'a>(state: &'a State, job: &'a Job, time: Wall) -> Option<&'a FormerSchedule> {
-    let own = job.recent.schedules.iter().find(|it| it.since < time && time <= it.until);
-    lost_schedule(state, job, time).or(own.map(|it| &**it))
+    lost_schedule(state, job, time).or_else(|| {
+        let later = job.recent.schedules.iter().map(|it| &**it).filter(|it| time <= it.until);
+        let own = later.clone().next()?;
+        let has_it = |it: &&FormerSchedule| has_time(state, &job.with_schedule(it), time);
+        let own = Some(own).filter(|it| it.since < time);
+        // A backfill has the times of the schedule of its day, also from before the job got that.
+        own.filter(has_it).or_else(|| match has_time(state, job, time) {
+            true => None,
+            false => later.clone().find(has_it).or(own),
+        })
+    })
+}
+
+/// Returns whether the schedule and the calendars of `job` have this time.
+fn has_time(state: &State, job: &Job, time: Wall) -> bool {
+    // A shared cache knows a schedule by the name and the revision of its job.
+    Schedules::default().unbounded(state, job).and_then(|next| next(time - TICK)) == Some(time)
 }
 
 /// Returns the former schedule by which a lost backfill has got this time.
 fn lost_schedule<'a>(state: &'a State, job: &'a Job, time: Wall) -> Option<&'a FormerSchedule> {
     let all = state.rescheduled_backfills(job).filter(|it| it.times.contains(&time));
     // A backfill also has the recorded times of still earlier schedules.
-    all.map(|it| &it.schedule).find(|it| {
-        Schedules::default().before(state, &job.with_schedule(it), time + TICK) == Some(time)
-    })
+    all.map(|it| &it.schedule).find(|it| has_time(state, &job.with_schedule(it), time))
 }
 
 /// Returns the time zone that a job had at a past time, as far as it remembers.

@@ -187,11 +187,12 @@ impl Past {
     }
 }
 
-/// Returns whether a job has had another schedule within a day of a period.
+/// Returns whether another schedule can have given a job times within a day of a period. Its
+/// backfills can reach back before the job got it.
 pub(super) fn had_other_schedule(state: &State, job: &Job, (from, to): (Wall, Wall)) -> bool {
     let (from, to) = (from - ZONES_APART, to + ZONES_APART);
     let is_near = |times: &BTreeSet<Wall>| times.range(from..).next().is_some_and(|it| *it <= to);
-    job.recent.schedules.iter().any(|it| it.since <= to && from <= it.until)
+    job.recent.schedules.iter().any(|it| from <= it.until)
         || state.rescheduled_backfills(job).any(|it| is_near(&it.times))
 }
 

@@ -2,12 +2,11 @@
 //!
 //! **Invariants**
 //! - If a change of a job cancels a scheduled time that was already due, the history gets a
-//!   `missed` record for it.
+//!   `missed` record for it, or a `skipped` one if a lost cluster may have run it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::late_runs::CHANGED;
 use super::turn::Turn;
 use crate::history::change::Change;
 use crate::id::{JobName, Revision};
@@ -83,14 +82,19 @@ impl State {
         let keeps_next = old.spec.has_times_of(spec) && !old.spec.disabled && !spec.disabled;
         let mut job = Job { spec: Arc::clone(spec), revision: turn.revision(), ..old.clone() };
         if self.level >= Level::VERDICTS {
-            job.remember_schedule(old, turn.stamp);
+            // A schedule that has given a backfill its times counts as one that has been due.
+            let backfill = self.backfill_of(&spec.name).filter(|it| {
+                self.level >= Level::RECORDED_WORK && it.ended_at.is_none_or(|at| at >= old.anchor)
+            });
+            let used = backfill.map(|_| Job { cursor: turn.stamp, ..old.clone() });
+            job.remember_schedule(used.as_ref().unwrap_or(old), turn.stamp);
         }
         if !same_schedule {
             job.anchor = timing.anchor;
             self.carry_over_times(old, &mut job);
         }
         if !keeps_next {
-            miss_overdue(turn, old);
+            miss_overdue(self, turn, old);
             retime(&mut job, turn, timing);
         }
         let job = Arc::new(job);
@@ -200,7 +204,7 @@ impl State {
         }
         let spec = JobSpec { disabled: !old.spec.disabled, ..(*old.spec).clone() };
         let mut job = Job { spec: Arc::new(spec), revision: turn.revision(), ..(*old).clone() };
-        miss_overdue(turn, &old);
+        miss_overdue(self, turn, &old);
         retime(&mut job, turn, Timing { anchor: old.anchor, next });
         let job = Arc::new(job);
         self.store_job(turn, Arc::clone(&job));
@@ -326,15 +330,15 @@ fn retime(job: &mut Job, turn: &Turn, timing: Timing) {
     }
 }
 
-/// Adds `missed` records for the late scheduled times of a changed job, and for one that was due
-/// and not yet decided.
-fn miss_overdue(turn: &mut Turn, old: &Job) {
+/// Adds records for the late scheduled times of a changed job, and for one that was due and not
+/// yet decided.
+fn miss_overdue(state: &State, turn: &mut Turn, old: &Job) {
     for span in &old.late.spans {
-        turn.pass(old, *span, Outcome::Missed, CHANGED);
+        state.pass_changed(turn, old, *span);
     }
     let overdue = old.next.filter(|next| *next > old.cursor && *next <= turn.stamp);
     let overdue = overdue.filter(|due| old.served.until(*due).is_none());
     if let (false, Some(due)) = (old.spec.disabled, overdue) {
-        turn.pass(old, Span { first: due, last: due, count: 1 }, Outcome::Missed, CHANGED);
+        state.pass_changed(turn, old, Span { first: due, last: due, count: 1 });
     }
 }

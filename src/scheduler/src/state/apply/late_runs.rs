@@ -16,6 +16,7 @@ use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::model::execution::Outcome;
 use crate::model::job::Job;
+use crate::model::late_times::Span;
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command_result::Reject;
@@ -23,7 +24,7 @@ use crate::state::level::Level;
 use crate::time::TICK;
 
 /// Reason in the history of a scheduled time that was not decided when its job's schedule changed.
-pub(super) const CHANGED: &str = "the job was changed before it could run";
+const CHANGED: &str = "the job was changed before it could run";
 
 /// Whether a scheduled time was late when it was decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,15 @@ pub(super) enum Timeliness {
 }
 
 impl State {
+    /// Records scheduled times that do not run because their job was changed.
+    pub(super) fn pass_changed(&self, turn: &mut Turn, job: &Job, span: Span) {
+        if self.level >= Level::RECORDED_WORK && Some(span.last) <= self.in_doubt_until(job) {
+            turn.pass_in_doubt(job, span);
+        } else {
+            turn.pass(job, span, Outcome::Missed, CHANGED);
+        }
+    }
+
     /// Moves a job past the scheduled times that `claim` decides. These are the oldest late ones,
     /// or those from the job's `next` on.
     pub(super) fn advance(
@@ -65,7 +75,7 @@ impl State {
                     let after = rest.last.min(span.last + TICK);
                     rest.first = if rest.count == 1 { rest.last } else { after };
                 }
-                turn.pass(&job, rest, Outcome::Missed, CHANGED);
+                self.pass_changed(turn, &job, rest);
             }
             self.store_job(turn, Arc::new(job));
             return Ok(Timeliness::Late);

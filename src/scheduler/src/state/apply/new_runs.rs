@@ -23,7 +23,6 @@ use crate::state::admission::{Admission, AdmissionView, Hold};
 use crate::state::capacity::limits::OPEN_PER_JOB_MAX;
 use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command_result::{Applied, Fate, REASON_LEN_MAX, Reject, Rows};
-use crate::state::incidents::MAY_HAVE_RUN;
 use crate::state::level::Level;
 use crate::state::run_command::Rest;
 use crate::state::writes::request_ids::{
@@ -194,9 +193,7 @@ impl State {
         };
         // After a recovery, the lost cluster may have run these times, whatever the claim plans.
         if claim.trigger == Trigger::Schedule && Some(span.last) <= self.in_doubt_until(&job) {
-            let rows = turn.pass(&job, span, Outcome::Skipped, MAY_HAVE_RUN);
-            turn.edit_last_row(rows.first, |execution| execution.course.is_in_doubt = true);
-            return Ok(rows);
+            return Ok(turn.pass_in_doubt(&job, span));
         }
         let rows = match &claim.plan {
             Plan::Run(targets) => {

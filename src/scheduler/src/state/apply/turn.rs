@@ -198,6 +198,13 @@ impl Turn {
         Rows { first, count: 1, fate: Fate::Ends }
     }
 
+    /// Adds one record for scheduled times that a lost cluster may have run.
+    pub(super) fn pass_in_doubt(&mut self, job: &Job, span: Span) -> Rows {
+        let rows = self.pass(job, span, Outcome::Skipped, MAY_HAVE_RUN);
+        self.edit_last_row(rows.first, |execution| execution.course.is_in_doubt = true);
+        rows
+    }
+
     /// Returns whether a run would follow one that is in doubt.
     pub(super) fn follows_doubt(&self, cause: &Cause) -> bool {
         cause.after.is_some_and(|run| self.in_doubt.contains(&run))

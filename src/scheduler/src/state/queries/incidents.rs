@@ -147,7 +147,7 @@ impl State {
     /// That ends when a run with the user's consent has started since. A called run needs none.
     pub(crate) fn may_have_run(&self, job: &Job, time: &TimeRecords) -> bool {
         let (at, is_unrecorded) = (time.account.time, !time.account.has_regular_run());
-        // An edit during a pause records the times that wait as missed, also those of a gap.
+        // Below level 12, an edit during a pause records the times of a gap as missed.
         let is_missed = || time.records.iter().any(|it| it.outcome == Outcome::Missed);
         self.gaps_of(job).any(|gap| {
             let is_planned = gap.is_unfinished(&job.spec.name, at);

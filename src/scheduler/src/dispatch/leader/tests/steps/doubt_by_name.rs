@@ -341,3 +341,61 @@ fn job_for_which_a_step_only_waits_needs_no_consent() {
     cluster.recover(HOUR);
     cluster.repair("run --for", time(NIGHT) - HOUR * 24, false).unwrap();
 }
+
+#[test]
+fn days_of_a_backfill_before_the_creation_keep_their_dates_after_a_new_zone() {
+    let days = ["2026-12-01", "2026-12-02", "2026-12-03"];
+    let at = |day| time(&format!("{day}T02:00:00Z"));
+    for has_been_due in [true, false] {
+        let mut cluster = Cluster::new(scheduled("0 2 * * *", ""));
+        if has_been_due {
+            cluster.pass(HOUR * 14);
+            cluster.succeed("job");
+        }
+        for (day, outcome) in days.into_iter().zip([Outcome::Failed, Outcome::Succeeded].repeat(2))
+        {
+            cluster.repair("backfill", at(day), false).unwrap();
+            assert_eq!(cluster.finish(|_| outcome), ["job"]);
+        }
+        cluster.pass(MINUTE);
+        cluster.put(scheduled("0 2 * * *", "America/New_York"));
+        assert_eq!(days.map(|it| cluster.meant(it).1), days.map(at), "{has_been_due}");
+        for (day, runs) in [(days[0], 1), (days[1], 0), (days[2], 1), ("2026-11-30", 1)] {
+            cluster.repair("backfill", at(day), false);
+            assert!(runs == 0 || cluster.variable("job", "DATE") == day, "{day}");
+            assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), runs, "{day}");
+        }
+        assert_eq!(cluster.meant("2026-11-30").1, time("2026-11-30T07:00:00Z"));
+    }
+}
+
+#[test]
+fn later_hour_of_today_is_new_work_with_and_without_a_recovery() {
+    for (is_recovered, is_deleted) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut cluster = Cluster::new(daily("job", 13));
+        if is_recovered {
+            cluster.recover(HOUR * 2);
+        } else {
+            cluster.pass(HOUR);
+            cluster.succeed("job");
+            cluster.pass(HOUR + MINUTE);
+        }
+        if is_deleted {
+            cluster.apply(Command::DeleteJob { name: job_name("job") });
+        }
+        cluster.put(daily("job", 15));
+        cluster.pass(HOUR - MINUTE);
+        assert_eq!(cluster.active(), "job", "{is_recovered} {is_deleted}");
+    }
+}
+
+#[test]
+fn time_in_the_gap_stays_unknown_after_an_edit_during_a_pause() {
+    let mut cluster = Cluster::new(daily("job", 13));
+    let (scope, reason) = (Scope::Job(job_name("job")), String::new());
+    cluster.apply(Command::Rule(ClusterRule::Pause { scope, reason, allows_edits: true }));
+    cluster.recover(HOUR * 2);
+    cluster.put(daily("job", 5));
+    assert_eq!(cluster.reported("job"), Verdict::Unknown);
+    assert!(cluster.bench.state.unknown_times().is_some());
+}
