@@ -11,31 +11,70 @@ use crate::time::Wall;
 /// schedule.
 const SCHEDULES_MAX: usize = 8;
 
+/// The schedule of a job that gives it no times.
+const NO_TIMES: &str = "@manually";
+
+#[doc(hidden)]
+impl FormerSchedule {
+    /// Returns one without times.
+    pub fn of_zone(zone: &str) -> Self {
+        Self { schedule: NO_TIMES.to_owned(), timezone: zone.to_owned(), ..Self::default() }
+    }
+
+    /// Returns whether it stands only for the time zone of the runs that were created until its end.
+    pub fn is_zone_only(&self) -> bool {
+        self.schedule == NO_TIMES
+    }
+}
+
 #[doc(hidden)]
 impl Job {
+    /// Returns the present schedule as one that ends at `until`.
+    pub fn schedule_until(&self, until: Wall) -> FormerSchedule {
+        let last = self.recent.schedules.last();
+        let since = last.map_or(self.anchor, |it| it.until.max(self.anchor));
+        let schedule = if self.spec.is_child() { NO_TIMES } else { &self.spec.schedule };
+        let (schedule, timezone) = (schedule.to_owned(), self.spec.timezone.to_string());
+        let (calendars, anchor) = (self.spec.rules().calendars.clone(), self.anchor);
+        FormerSchedule { since, until, schedule, timezone, calendars, anchor }
+    }
+
     /// Remembers the schedule of `old`, if this job replaces it at `now` with another one.
     pub fn remember_schedule(&mut self, old: &Self, now: Wall) {
         let calendars = &old.spec.rules().calendars;
         if old.spec.has_schedule_of(&self.spec) && *calendars == self.spec.rules().calendars {
             return;
         }
-        let last = old.recent.schedules.last().map(|it| it.until);
-        let since = last.map_or(old.anchor, |until| until.max(old.anchor));
-        if old.spec.is_child() || since > now {
+        let former = old.schedule_until(now);
+        if old.spec.is_child() || former.since > now {
             // The next run follows no scheduled time, or the clock was set back.
             return self.recent.edit(|recent| recent.schedules.clear());
         }
-        if old.cursor > since || old.next.is_some_and(|next| next <= now) {
-            let (schedule, timezone) =
-                (old.spec.schedule.to_string(), old.spec.timezone.to_string());
-            let (calendars, anchor) = (calendars.clone(), old.anchor);
-            let former =
-                FormerSchedule { since, until: now, schedule, timezone, calendars, anchor };
-            self.recent.edit(|Recent { schedules, .. }| {
-                schedules.drain(..schedules.len().saturating_sub(SCHEDULES_MAX - 1));
-                schedules.push(Arc::new(former));
-            });
+        if old.cursor > former.since || old.next.is_some_and(|next| next <= now) {
+            self.add_former(former);
         }
+    }
+
+    /// Remembers the time zone of `old` for the dates of its runs, if no schedule of its own has
+    /// given them their times. Call it after [`Self::remember_schedule`].
+    pub fn remember_zone(&mut self, old: &Self, now: Wall) {
+        let former = FormerSchedule { schedule: NO_TIMES.to_owned(), ..old.schedule_until(now) };
+        if old.spec.is_child() && former.since <= now {
+            let mut kept = old.recent.schedules.clone();
+            kept.retain(|it| self.spec.is_child() || it.is_zone_only());
+            self.recent.edit(|recent| recent.schedules = kept);
+        }
+        let is_known = self.recent.schedules.last().is_some_and(|it| it.until >= now);
+        if old.spec.timezone != self.spec.timezone && former.since <= now && !is_known {
+            self.add_former(former);
+        }
+    }
+
+    fn add_former(&mut self, former: FormerSchedule) {
+        self.recent.edit(|Recent { schedules, .. }| {
+            schedules.drain(..schedules.len().saturating_sub(SCHEDULES_MAX - 1));
+            schedules.push(Arc::new(former));
+        });
     }
 
     /// Returns the job with the scheduled times of `former`.

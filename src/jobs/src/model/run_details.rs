@@ -65,6 +65,10 @@ pub struct RunRequest {
     #[doc(hidden)]
     #[serde(default, rename = "allows_repeats@2")]
     pub allows_repeats: bool,
+    /// The time zone in which earlier runs for its time had their date, if only their records tell.
+    #[doc(hidden)]
+    #[serde(default, rename = "zone@2")]
+    pub zone: String,
 }
 
 /// The step that has started a run of another job, and waits for it.

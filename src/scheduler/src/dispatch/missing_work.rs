@@ -19,6 +19,7 @@
 mod check;
 mod children_in_doubt;
 mod cleared_children;
+mod former_days;
 mod hidden_children;
 mod past;
 mod recorded_times;

@@ -27,19 +27,24 @@ impl Schedules {
         job: &Job,
         execution: &Execution,
     ) -> RunTimes {
-        let is_anew = execution.course.request.as_ref().is_some_and(|it| it.is_by_present_schedule);
-        self.times_for(state, job, execution.time(), is_anew)
+        let request = execution.course.request.as_deref();
+        let is_anew = request.is_some_and(|it| it.is_by_present_schedule);
+        let kept = request.map(|it| &it.zone).filter(|it| !it.is_empty());
+        self.times_for(state, job, execution.time(), (is_anew, kept.map(String::as_str)))
     }
 
-    /// Returns the times of a run for `time`. See [`Self::period_start`] for `is_anew`.
+    /// Returns the times of a run for `time`, in the `kept` time zone if it has one. See
+    /// [`Self::period_start`] for `is_anew`.
     pub(super) fn times_for(
         &mut self,
         state: &State,
         job: &Job,
         time: Wall,
-        is_anew: bool,
+        (is_anew, kept): (bool, Option<&str>),
     ) -> RunTimes {
-        let previous = match job.spec.is_child() {
+        // A past time keeps its date after the job has got another time zone.
+        let former = self.former_of(state, job, time, is_anew);
+        let previous = match job.spec.is_child() && former.is_none() {
             false => self.period_start(state, job, time, is_anew),
             true => {
                 let firsts = state.firsts_of(&job.spec.name);
@@ -47,8 +52,7 @@ impl Schedules {
                 firsts.filter_map(|first| self.period_start(state, first, time, is_anew)).max()
             }
         };
-        // A past time keeps its date after the job has got another time zone.
-        let former = self.former_of(state, job, time, is_anew).map(|it| job.with_schedule(it));
+        let former = kept.map(FormerSchedule::of_zone).or(former).map(|it| job.with_schedule(&it));
         let spec = &former.as_ref().unwrap_or(job).spec;
         let text = |time| local_text(state, spec, time);
         let mut times = RunTimes::new(text(time), previous.map(text));
@@ -60,15 +64,15 @@ impl Schedules {
 
     /// Returns the former schedule that has given a job this time. If the past is calculated
     /// `anew`, the times that the present schedule has too belong to that.
-    fn former_of<'a>(
+    pub(super) fn former_of(
         &mut self,
-        state: &'a State,
-        job: &'a Job,
+        state: &State,
+        job: &Job,
         time: Wall,
         anew: bool,
-    ) -> Option<&'a FormerSchedule> {
+    ) -> Option<FormerSchedule> {
         let own = schedule_at(state, job, time)?;
-        let had_it = has_time(state, &job.with_schedule(own), time);
+        let had_it = has_time(state, &job.with_schedule(&own), time);
         (had_it && !(anew && self.before(state, job, time + TICK) == Some(time))).then_some(own)
     }
 
@@ -76,14 +80,20 @@ impl Schedules {
     /// from before the last change follows the present schedule if it was no scheduled time, or if
     /// the past is calculated `anew`.
     fn period_start(&mut self, state: &State, job: &Job, time: Wall, anew: bool) -> Option<Wall> {
-        let (present, formers) = (self.before(state, job, time), &job.recent.schedules);
-        let before = |former, time| Self::default().before(state, &job.with_schedule(former), time);
+        let present = self.before(state, job, time);
+        let before = |former: &FormerSchedule, time| {
+            Self::default().before(state, &job.with_schedule(former), time)
+        };
         // Only a backfill gives a schedule times outside the period in which the job had it.
         if let Some(former) = self.former_of(state, job, time, anew)
             && !(former.since < time && time <= former.until)
         {
-            return before(former, time);
+            return before(&former, time);
         }
+        if present > state.last_rescheduling(job) {
+            return present;
+        }
+        let formers = state.former_schedules(job);
         let Some(changed) = formers.last().map(|it| it.until.max(job.anchor)) else {
             return present;
         };
@@ -138,17 +148,21 @@ impl Schedules {
 }
 
 /// Returns the former schedule to which a past time of a job belongs, as far as that is known.
-fn schedule_at<'a>(state: &'a State, job: &'a Job, time: Wall) -> Option<&'a FormerSchedule> {
-    lost_schedule(state, job, time).or_else(|| {
-        let later = job.recent.schedules.iter().map(|it| &**it).filter(|it| time <= it.until);
+fn schedule_at(state: &State, job: &Job, time: Wall) -> Option<FormerSchedule> {
+    lost_schedule(state, job, time).cloned().or_else(|| {
+        state.last_rescheduling(job).filter(|last| time <= *last)?;
+        let formers = state.former_schedules(job);
+        let later = formers.iter().map(|it| &**it);
+        let later = later.filter(|it| time <= it.until && !it.is_zone_only());
         let own = later.clone().next()?;
         let has_it = |it: &&FormerSchedule| has_time(state, &job.with_schedule(it), time);
         let own = Some(own).filter(|it| it.since < time);
         // A backfill has the times of the schedule of its day, also from before the job got that.
-        own.filter(has_it).or_else(|| match has_time(state, job, time) {
+        let found = own.filter(has_it).or_else(|| match has_time(state, job, time) {
             true => None,
             false => later.clone().find(has_it).or(own),
-        })
+        });
+        found.cloned()
     })
 }
 
@@ -168,9 +182,38 @@ fn lost_schedule<'a>(state: &'a State, job: &'a Job, time: Wall) -> Option<&'a F
 /// Returns the time zone that a job had at a past time, as far as it remembers.
 pub(super) fn zone_at(state: &State, job: &Job, time: Wall) -> Zone {
     match schedule_at(state, job, time) {
-        Some(former) => time_zone_of(state, &job.with_schedule(former).spec),
+        Some(former) => time_zone_of(state, &job.with_schedule(&former).spec),
         None => time_zone_of(state, &job.spec),
     }
+}
+
+/// Returns the time zone of a run's date, if no schedule tells it and the job has another one now.
+pub(super) fn recorded_zone(state: &State, job: &Job, record: &Execution) -> Option<Zone> {
+    let kept = record.course.request.as_ref().map(|it| &it.zone).filter(|it| !it.is_empty());
+    let zone = match kept {
+        Some(name) => state.zones().get_or_utc(name),
+        None => {
+            let at = record.started_at.unwrap_or(record.claimed_at);
+            state.last_rescheduling(job).filter(|last| at <= *last)?;
+            let formers = state.former_schedules(job);
+            let then = formers.iter().find(|it| at <= it.until)?;
+            let former = Schedules::default().former_of(state, job, record.time(), false);
+            if former.is_some() {
+                return None;
+            }
+            time_zone_of(state, &job.with_schedule(then).spec)
+        }
+    };
+    (zone.name() != time_zone_of(state, &job.spec).name()).then_some(zone)
+}
+
+/// Returns the date that the run of a record had.
+pub(super) fn recorded_day(state: &State, job: &Job, record: &Execution, time: Wall) -> NaiveDate {
+    let written = record.course.workflow.as_ref().and_then(|it| it.times.time.get(..10));
+    written.and_then(|it| it.parse().ok()).unwrap_or_else(|| {
+        let zone = record.span.is_none().then(|| recorded_zone(state, job, record)).flatten();
+        zone.unwrap_or_else(|| zone_at(state, job, time)).local(time).date_naive()
+    })
 }
 
 /// Returns the first and the last instant of what a client has written in a time zone: of a whole

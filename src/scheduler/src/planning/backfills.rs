@@ -219,7 +219,12 @@ impl Past {
         let mut narrow = |time| -> Result<Option<String>, String> {
             let records = accounts.with_records(time, &given);
             if is_whole {
-                self.whole_of(&records, former, &terms).map_err(|it| it.to_string())?;
+                let work = self.whole_of(&records, former, &terms).map_err(|it| it.to_string())?;
+                if !work.rest.request.zone.is_empty() {
+                    let mut run = work.planned();
+                    run.request.params.clone_from(&options.params);
+                    rests.insert(time, Arc::new(run));
+                }
                 let has_failed = Earlier::of(&records.account) == Earlier::Failed;
                 return Ok(has_failed.then(|| "the whole run, with what has succeeded".to_owned()));
             }
@@ -233,7 +238,8 @@ impl Past {
             let more = [again, warning].map(Option::unwrap_or_default).concat();
             let note = MissingPiece::describe(&work.pieces) + &more;
             let has_own_params = keeps_params(time) && work.rest.request.params != options.params;
-            if !work.keeps_work() && work.spared().is_empty() && !has_own_params {
+            let is_usual = work.spared().is_empty() && work.rest.request.zone.is_empty();
+            if !work.keeps_work() && is_usual && !has_own_params {
                 return Ok((!more.is_empty()).then_some(note));
             }
             let run = work.planned();
@@ -247,7 +253,7 @@ impl Past {
         Arc::make_mut(&mut runs.times).retain(|time| {
             let is_new = accounts.runs_for(*time).is_empty()
                 && !accounts.with_records(*time, &given).may_be_damaged(&self.job)
-                && self.followers(*time).is_empty()
+                && self.spared(*time, &terms).is_empty()
                 && self.state.in_doubt_until(&self.job).is_none()
                 && !self.state.past_times_of(&self.job.spec.name).contains(time)
                 && former.overlap(self, *time).is_none();

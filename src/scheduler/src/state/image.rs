@@ -142,6 +142,7 @@ struct Level12Fields {
     dates: Vec<Arc<LeftDate>>,
     corrections: Vec<Correction>,
     passed: Option<(Wall, Wall)>,
+    former_zones: Vec<(Wall, String)>,
 }
 
 impl Level12Fields {
@@ -154,6 +155,7 @@ impl Level12Fields {
             && self.dates.is_empty()
             && self.corrections.is_empty()
             && self.passed.is_none()
+            && self.former_zones.is_empty()
     }
 }
 
@@ -211,6 +213,7 @@ impl Image {
                 dates: state.incidents.dates.clone(),
                 corrections: state.incidents.corrections.clone(),
                 passed: state.incidents.passed,
+                former_zones: catalog.former_zones().to_vec(),
             },
         }
     }
@@ -222,7 +225,6 @@ impl Image {
 
     /// Returns the state, with its indexes. `shared` has the values that the jobs share.
     fn into_state(self, shared: SharedValues) -> State {
-        let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
         let limits = self.limits.for_teams(&self.access.teams);
         let requests = (self.dedup, self.staged, self.request_ids);
         let Level12Fields {
@@ -234,7 +236,10 @@ impl Image {
             dates,
             corrections,
             passed,
+            former_zones,
         } = self.level_12;
+        let zones = (self.timezone, former_zones, self.zones);
+        let counts = (self.tally.into(), self.totals);
         let past_times = PastTimes(past_times.into());
         let mut incidents = Incidents { past_times, dates, corrections, passed, ..self.incidents };
         incidents.cleared = ClearedHistories(cleared.into());

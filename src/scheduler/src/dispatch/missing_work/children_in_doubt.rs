@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use super::former_days::FormerDays;
 use crate::id::JobName;
 use crate::model::execution::Execution;
 use crate::model::job::Job;
@@ -16,11 +17,14 @@ pub(super) struct ChildrenInDoubt {
     periods: Vec<(JobName, RangeInclusive<Wall>, Wall)>,
     /// When each time of a job was last run again on all nodes, or marked as done.
     decided: BTreeMap<(Wall, JobName), Wall>,
+    /// The days on which they had other times than their parents.
+    pub(super) former_days: FormerDays,
 }
 
 impl ChildrenInDoubt {
     pub(super) fn add_job(&mut self, state: &State, job: &Job) {
         let name = &job.spec.name;
+        self.former_days.add_job(state, job);
         for gap in state.gaps_of(job) {
             self.periods.extend(gap.unfinished(name).map(|it| (name.clone(), it, gap.until)));
         }
@@ -28,6 +32,7 @@ impl ChildrenInDoubt {
 
     /// Notes a record that shows the consent of a user, if it is from after a recovery.
     pub(super) fn add_record(&mut self, record: &Execution) {
+        self.former_days.add_record(record);
         let details = &record.course;
         let at = match record.mark() {
             Some(_) => record.finished_at.filter(|_| details.workflow.is_none()),
@@ -50,6 +55,6 @@ impl ChildrenInDoubt {
         let open = self.periods.iter().filter(move |(job, period, until)| {
             period.contains(&time) && self.decided.get(&(time, job.clone())) <= Some(until)
         });
-        open.map(|it| &it.0)
+        open.map(|it| &it.0).chain(self.former_days.lost_at(time))
     }
 }

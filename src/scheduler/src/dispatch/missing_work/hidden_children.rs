@@ -51,8 +51,8 @@ impl HiddenChildren {
         for job in hidden.iter().filter_map(|it| whole.job(it)) {
             if job.spec.rules().run_on != RunOn::Failure {
                 children.unread.push(job.spec.name.clone());
-                children.add(whole.open_of(job));
                 children.in_doubt.add_job(whole, job);
+                children.add(whole.open_of(job));
             }
         }
         children
@@ -87,7 +87,8 @@ impl HiddenChildren {
 
     /// Returns the jobs that have done work for a time.
     pub(super) fn at(&self, time: Wall) -> impl Iterator<Item = &JobName> {
-        self.followed.get(&time).into_iter().flat_map(BTreeMap::keys)
+        let same_time = self.followed.get(&time).into_iter().flat_map(BTreeMap::keys);
+        same_time.chain(self.in_doubt.former_days.done_at(time))
     }
 
     /// Returns whether one of these jobs has only lost work for a time.

@@ -60,8 +60,10 @@ impl Past {
     /// Begins to read a period, and the times around it whose runs may have done its work. `state`
     /// must not be newer than the history.
     pub fn new(state: &State, job: &Job, (from, to): (Wall, Wall)) -> Self {
-        let margin =
-            if had_other_schedule(state, job, (from, to)) { ZONES_APART } else { Duration::ZERO };
+        let all = state.with_descendants([&job.spec.name].into_iter());
+        let mut all = all.iter().filter_map(|it| state.job(it)).map(|it| &**it).chain([job]);
+        let is_changed = all.any(|it| had_other_schedule(state, it, (from, to)));
+        let margin = if is_changed { ZONES_APART } else { Duration::ZERO };
         let (mut schedules, from, to) = (Schedules::default(), from - margin, to + margin);
         let from = schedules.before(state, job, from).unwrap_or(from);
         let to = schedules.unbounded(state, job).and_then(|next| next(to)).unwrap_or(to);
@@ -96,8 +98,8 @@ impl Past {
             all.filter_map(|it| state.job(it)).filter(|it| it.spec.rules().run_on != RunOn::Failure)
         {
             self.unread.push(job.spec.name.clone());
-            self.add_followers(state.open_of(job));
             self.in_doubt.add_job(&state, job);
+            self.add_followers(state.open_of(job));
         }
         self
     }
@@ -138,12 +140,13 @@ impl Past {
     /// Returns the jobs after this one that have done work for a time.
     pub fn followers(&self, time: Wall) -> Vec<JobName> {
         let seen = self.followed.get(&time).into_iter().flat_map(BTreeMap::keys);
+        let seen = seen.chain(self.in_doubt.former_days.done_at(time));
         BTreeSet::from_iter(seen.chain(self.hidden.at(time))).into_iter().cloned().collect()
     }
 
     /// Returns the jobs after this one that do not follow a run of its missing work. Those that a
     /// lost cluster may have run follow only with the consent for lost work.
-    fn spared(&self, time: Wall, terms: &Terms) -> Vec<JobName> {
+    pub(crate) fn spared(&self, time: Wall, terms: &Terms) -> Vec<JobName> {
         let mut jobs = BTreeSet::from_iter(self.followers(time));
         if !terms.includes_lost {
             jobs.extend(self.in_doubt.at(time).chain(self.hidden.in_doubt.at(time)).cloned());

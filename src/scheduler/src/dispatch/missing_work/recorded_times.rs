@@ -12,9 +12,10 @@ use chrono::NaiveDate;
 use super::check::Repetition;
 use super::past::Past;
 use crate::dispatch::repeats::RepeatError;
-use crate::dispatch::run_times::{self, last_meant, period, zone_at};
+use crate::dispatch::run_times::{self, last_meant, period, recorded_day, zone_at};
 use crate::dispatch::timing::{Schedules, local_text, time_zone_of};
 use crate::model::backfill::TIMES_MAX;
+use crate::model::execution::Execution;
 use crate::model::job::Job;
 use crate::model::late_times::Span;
 use crate::model::run_values::Values;
@@ -69,7 +70,7 @@ impl Past {
         if meant.is_empty() && self.has_times_of_callers() {
             let called = accounts.runs.iter().map(|it| &it.records[0]).filter(|it| is_called(it));
             let called = BTreeSet::from_iter(
-                called.map(|it| (it.time(), zone.local(it.time()).date_naive())),
+                called.map(|it| (it.time(), recorded_day(state, job, it, it.time()))),
             );
             meant.extend(called.into_iter().filter(is_meant).map(|it| it.0));
             let is_single = meant.len() == 1;
@@ -156,29 +157,35 @@ impl Past {
     fn recorded_times(&self, accounts: &Accounts) -> BTreeMap<Wall, NaiveDate> {
         let (state, job, mut all) = (&self.state, &self.job, BTreeMap::new());
         // Without a schedule, each time that a client chooses is other work.
-        let is_scheduled =
-            !job.spec.is_child() && Schedules::default().unbounded(state, job).is_some();
-        let day = |time| zone_at(state, job, time).local(time).date_naive();
-        for run in accounts.runs.iter().filter(|it| it.results.is_regular || is_scheduled) {
+        let roots = state.firsts_of(&job.spec.name);
+        let mut roots = roots.iter().filter_map(|it| state.job(it)).map(|it| &**it).chain([job]);
+        let is_scheduled = roots.any(|it| Schedules::default().unbounded(state, it).is_some());
+        let was_scheduled = |it: &Execution| {
+            it.course.request.as_ref().is_some_and(|it| it.backfill.is_some() && it.rerun.is_none())
+                || Schedules::default().former_of(state, job, it.time(), false).is_some()
+        };
+        for run in &accounts.runs {
             let first = &run.records[0];
-            let written =
-                first.course.workflow.as_ref().and_then(|it| it.times.time.get(..10)?.parse().ok());
+            if !(is_scheduled || run.results.is_regular || was_scheduled(first)) {
+                continue;
+            }
             let times = first.span.map_or_else(|| vec![first.time()], |it| self.times_of(it));
             for time in times.into_iter().filter(|_| !is_called(first)) {
-                all.entry(time).or_insert_with(|| written.unwrap_or_else(|| day(time)));
+                all.entry(time).or_insert_with(|| recorded_day(state, job, first, time));
             }
         }
         let (from, to) = self.period;
-        let backfills = state.rescheduled_backfills(job).filter(|_| is_scheduled && from <= to);
+        let backfills = state.rescheduled_backfills(job).filter(|_| from <= to);
         for &time in backfills.flat_map(|it| it.times.range(from..=to)) {
-            all.entry(time).or_insert_with(|| day(time));
+            all.entry(time).or_insert_with(|| zone_at(state, job, time).local(time).date_naive());
         }
         all
     }
 
     /// Returns the ends of a range of missed times, and the times of former schedules in it.
     fn times_of(&self, Span { first, last, .. }: Span) -> Vec<Wall> {
-        let formers = self.job.recent.schedules.iter().flat_map(|it| {
+        let formers = self.state.former_schedules(&self.job);
+        let formers = formers.iter().flat_map(|it| {
             let from = first.max(it.since + TICK).max(self.period.0);
             let to = last.min(it.until).min(self.period.1);
             times_in(&self.state, &self.job.with_schedule(it), (from, to), TIMES_MAX)
@@ -192,7 +199,7 @@ impl Past {
 pub(super) fn had_other_schedule(state: &State, job: &Job, (from, to): (Wall, Wall)) -> bool {
     let (from, to) = (from - ZONES_APART, to + ZONES_APART);
     let is_near = |times: &BTreeSet<Wall>| times.range(from..).next().is_some_and(|it| *it <= to);
-    job.recent.schedules.iter().any(|it| from <= it.until)
+    state.former_schedules(job).iter().any(|it| from <= it.until)
         || state.rescheduled_backfills(job).any(|it| is_near(&it.times))
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::check::{Findings, Repetition, Start, lost_beside};
 use super::terms::Terms;
 use crate::dispatch::repeats::{self, RepeatError, Version};
+use crate::dispatch::run_times::recorded_zone;
 use crate::dispatch::timing::local_text;
 use crate::id::{JobName, NodeName};
 use crate::model::job::{Job, JobSpec};
@@ -86,6 +87,7 @@ impl Work {
         }
         (request.time, request.inputs) =
             (Some(time.account.time), time.inputs().unwrap_or_default());
+        work.keep_date(state, job, time);
         if state.level() >= Level::MISSING_WORK {
             work.rest.read_at = state.applied();
             work.request().spares_lost = !terms.includes_lost;
@@ -99,9 +101,20 @@ impl Work {
     pub(crate) fn whole(state: &State, job: &Job, time: &TimeRecords, terms: &Terms) -> Self {
         let mut work = Self { pieces: vec![MissingPiece::default()], ..Self::default() };
         work.rest.request.time = Some(time.account.time);
+        work.keep_date(state, job, time);
         work.check(state, job, time, &Terms { from: RepeatFrom::Start, ..terms.clone() });
         work.add_lost(lost_beside(time), terms);
         work
+    }
+
+    /// Gives the run the time zone of the first run for its time.
+    fn keep_date(&mut self, state: &State, job: &Job, time: &TimeRecords) {
+        let first = time.records.iter().filter(|it| it.span.is_none()).min_by_key(|it| it.id);
+        if let Some(first) = first.filter(|_| state.level() >= Level::RECORDED_WORK)
+            && let Some(zone) = recorded_zone(state, job, first)
+        {
+            zone.name().clone_into(&mut self.rest.request.zone);
+        }
     }
 
     /// Compares the planned run with the records. Its pieces start together, so one that lacks its

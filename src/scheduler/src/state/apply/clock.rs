@@ -70,6 +70,10 @@ impl State {
     /// Sets the default time zone. What is due by now stays due; later scheduled times follow the
     /// new time zone at once.
     pub(super) fn set_zone(&mut self, turn: &mut Turn, timezone: &str) -> Applied {
+        let is_new = self.timezone() != timezone;
+        if is_new && self.level >= Level::RECORDED_WORK && self.jobs().next().is_some() {
+            self.catalog.remember_zone(turn.stamp);
+        }
         // Earlier versions did not change the next scheduled times of jobs here.
         if self.catalog.set_timezone(timezone) && self.level >= Level::CLOCK {
             self.begin_retiming(turn, turn.stamp, Times::DefaultZone);

@@ -21,7 +21,7 @@ use crate::history::change::Change;
 use crate::id::{JobName, LogIndex};
 use crate::model::backfill::{Backfill, BackfillStatus};
 use crate::model::execution::{Absence, Execution, Outcome, RunResult};
-use crate::model::job::Job;
+use crate::model::job::{Job, JobSpec};
 use crate::model::predecessors::PREDECESSORS_MAX;
 use crate::model::recent::FormerSchedule;
 use crate::model::run_values::Values;
@@ -269,6 +269,23 @@ impl State {
         let defaults = self.job(job).map(|it| it.spec.rules().params.with_defaults(Values::new()));
         if backfill.rerun.is_none() && defaults.as_ref() == Some(&backfill.plan.options.params) {
             Arc::make_mut(&mut gap.followers).entry(job.clone()).or_default().extend(times);
+        }
+    }
+
+    /// Gives a child job that gets other parents, or none, the lost backfill of its root job.
+    pub(super) fn keep_lost_days(&mut self, old: &Job, new: &JobSpec) {
+        let name = &old.spec.name;
+        if self.gaps().is_empty() || old.spec.rules().parents == new.rules().parents {
+            return;
+        }
+        for root in self.firsts_of(name).iter().filter(|it| *it != name) {
+            for gap in self.incidents.gaps.iter_mut().filter(|it| it.planned.contains_key(name)) {
+                let Some(lost) = gap.backfills.get(root).cloned() else { continue };
+                let times = gap.followers.get(root).into_iter().flatten();
+                let times = Vec::from_iter(times.filter(|it| lost.times.contains(it)).copied());
+                Arc::make_mut(&mut gap.followers).entry(name.clone()).or_default().extend(times);
+                gap.backfills.entry(name.clone()).or_insert(lost);
+            }
         }
     }
 

@@ -89,6 +89,10 @@ impl State {
             let used = backfill.map(|_| Job { cursor: turn.stamp, ..old.clone() });
             job.remember_schedule(used.as_ref().unwrap_or(old), turn.stamp);
         }
+        if self.level >= Level::RECORDED_WORK {
+            job.remember_zone(old, turn.stamp);
+            self.keep_lost_days(old, spec);
+        }
         if !same_schedule {
             job.anchor = timing.anchor;
             self.carry_over_times(old, &mut job);

@@ -9,7 +9,8 @@ use crate::state::invariants::{Checked, each, same};
 impl Catalog {
     /// Rebuilds the indexes and compares them, and checks the jobs.
     pub(crate) fn check(&self, pauses: &Pauses) -> Checked {
-        let (zones, pass) = ((String::new(), Arc::clone(&self.zones)), self.pass.clone());
+        let zones = (String::new(), Vec::new(), Arc::clone(&self.zones));
+        let pass = self.pass.clone();
         let mut rebuilt = Self::restore(Vec::new(), zones, self.misfire, pass, Default::default());
         self.jobs.values().for_each(|job| drop(rebuilt.store(job, pauses)));
         each("a job is stored under its name", &self.jobs, |name, job| *name == job.spec.name)?;

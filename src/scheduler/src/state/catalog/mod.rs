@@ -27,6 +27,7 @@ use crate::schedule::Zones;
 use crate::state::capacity::pauses::Pauses;
 use crate::state::collections::{Counters, only, readers};
 use crate::state::command_result::Reject;
+use crate::time::Wall;
 
 /// The jobs with their indexes, the calendars and the time zones.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -34,6 +35,8 @@ pub(crate) struct Catalog {
     jobs: OrdMap<JobName, Arc<Job>>,
     calendars: OrdMap<String, Arc<Calendar>>,
     timezone: String,
+    /// The last default time zones, oldest first, each after its end. Empty below level 12.
+    former_zones: Arc<Vec<(Wall, String)>>,
     zones: Arc<Zones>,
     misfire: Misfire,
     pass: Pass,
@@ -57,6 +60,7 @@ impl Catalog {
         jobs: OrdMap<JobName, Arc<Job>>,
         calendars: OrdMap<String, Arc<Calendar>>,
         timezone: String,
+        former_zones: Arc<Vec<(Wall, String)>>,
         zones: Arc<Zones>,
         misfire: Misfire,
         pass: Pass,
@@ -70,7 +74,7 @@ impl Catalog {
     /// Returns the catalog of a snapshot, without its jobs.
     pub(crate) fn restore(
         calendars: Vec<(String, Arc<Calendar>)>,
-        (timezone, zones): (String, Arc<Zones>),
+        (timezone, former_zones, zones): (String, Vec<(Wall, String)>, Arc<Zones>),
         misfire: Misfire,
         pass: Pass,
         shared: SharedValues,
@@ -79,7 +83,8 @@ impl Catalog {
         if pass.relists() {
             timetable.division = Division::Pending;
         }
-        Self { calendars, timezone, zones, misfire, pass, timetable, shared, ..Self::default() }
+        let rest = Self { former_zones: Arc::new(former_zones), ..Self::default() };
+        Self { calendars, timezone, zones, misfire, pass, timetable, shared, ..rest }
     }
 
     pub(crate) fn parents_of(&self, job: &JobName) -> &[JobName] {
@@ -220,7 +225,8 @@ impl Catalog {
     pub(crate) fn view(&self, own: &Self, has_calendar: impl Fn(&str) -> bool, pass: Pass) -> Self {
         let calendars = only(&self.calendars, |name| has_calendar(name));
         let (timezone, zones) = (self.timezone.clone(), Arc::clone(&self.zones));
-        Self { calendars, timezone, zones, misfire: self.misfire, pass, ..own.clone() }
+        let (former_zones, misfire) = (Arc::clone(&self.former_zones), self.misfire);
+        Self { calendars, timezone, former_zones, zones, misfire, pass, ..own.clone() }
     }
 
     /// Returns the time zones and calendars that apply after `edits`, without jobs.

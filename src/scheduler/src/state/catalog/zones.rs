@@ -8,10 +8,20 @@ use super::pass_tasks::ChangedZones;
 use crate::schedule::{ZoneUpdate, is_default_zone};
 use crate::time::Wall;
 
+/// The most former default time zones.
+const FORMER_ZONES_MAX: usize = 8;
+
 impl Catalog {
     /// Sets the default time zone. Returns whether it was another one.
     pub(crate) fn set_timezone(&mut self, timezone: &str) -> bool {
         std::mem::replace(&mut self.timezone, timezone.to_owned()) != timezone
+    }
+
+    /// Remembers that the default time zone ends at `until`, for the dates of past times.
+    pub(crate) fn remember_zone(&mut self, until: Wall) {
+        let all = Arc::make_mut(&mut self.former_zones);
+        all.drain(..all.len().saturating_sub(FORMER_ZONES_MAX - 1));
+        all.push((until, self.timezone.clone()));
     }
 
     /// Replaces the rules at the time `at`, and leaves the jobs as they are.
@@ -24,6 +34,9 @@ impl Catalog {
 
     /// Adapts the zones to a clock that was set back to `to`, and leaves the jobs as they are.
     pub(crate) fn put_back_zones(&mut self, to: Wall) -> ChangedZones {
+        for (until, _) in Arc::make_mut(&mut self.former_zones) {
+            *until = to.min(*until);
+        }
         let (zones, changed) = self.zones.put_back(to);
         if zones != *self.zones {
             self.zones = Arc::new(zones);

@@ -80,7 +80,7 @@ impl State {
         job.served == Served::nothing(job.cursor)
             && job.last_group.is_none()
             && job.late.first().is_none()
-            && job.recent.schedules.is_empty()
+            && job.recent.schedules.iter().all(|it| it.is_zone_only())
             && self.open_of(job).next().is_none()
     }
 
@@ -114,24 +114,26 @@ impl State {
     pub(crate) fn lost_backfills(&self, job: &Job, (from, to): (Wall, Wall)) -> BTreeSet<Wall> {
         let (name, mut times) = (&job.spec.name, BTreeSet::<Wall>::new());
         for gap in self.gaps_of(job).filter(|it| from <= to && it.planned.contains_key(name)) {
-            if let [root] = &*self.firsts_of(name)
-                && let Some(all) = gap.followers.get(root)
-            {
+            let roots = self.firsts_of(name);
+            let own = gap.backfills.contains_key(name).then_some(name);
+            let sources = roots.first().filter(|_| roots.len() == 1).into_iter().chain(own);
+            for all in sources.filter_map(|it| gap.followers.get(it)) {
                 times.extend(all.range(from..=to).filter(|it| gap.is_planned(name, **it)));
             }
         }
         times
     }
 
-    /// Returns the lost backfills of a job that has got another schedule or time zone since.
+    /// Returns the lost backfills of a job that has got another schedule, zone or parent since.
     pub(crate) fn rescheduled_backfills<'a>(
         &'a self,
         job: &'a Job,
     ) -> impl Iterator<Item = &'a LostBackfill> {
         let all = self.gaps_of(job).filter_map(|gap| gap.backfills.get(&job.spec.name));
         all.map(|it| &**it).filter(|LostBackfill { schedule: then, .. }| {
-            !job.spec.is_child()
-                && (*then.schedule != *job.spec.schedule || then.timezone != self.zone_name_of(job))
+            job.spec.is_child()
+                || *then.schedule != *job.spec.schedule
+                || then.timezone != self.zone_name_of(job)
         })
     }
 

@@ -22,6 +22,7 @@ mod begun_runs;
 mod called_runs;
 mod due_jobs;
 mod edits;
+mod former_schedules;
 mod incidents;
 mod known_nodes;
 mod leases;

@@ -5,6 +5,7 @@ mod bad_days;
 mod doubt;
 mod doubt_by_name;
 mod edits;
+mod kept_days;
 mod later_changes;
 mod links;
 mod missing_work;

@@ -241,7 +241,7 @@ fn job_that_an_active_run_had_still_to_call_needs_consent() {
 }
 
 /// Returns a recovered cluster whose backfill had still to run the 2nd and the 3rd of December.
-fn with_lost_backfill(param: &str) -> Cluster {
+pub(super) fn with_lost_backfill(param: &str) -> Cluster {
     let (from, to) = (time("2026-12-01T00:00:00Z"), time("2026-12-03T23:59:59Z"));
     let mut cluster = night(&[scheduled("0 13 * * *", ""), child("next", &["job"])]);
     cluster.succeed("job next");
@@ -254,14 +254,14 @@ fn with_lost_backfill(param: &str) -> Cluster {
     cluster
 }
 
-fn scheduled(schedule: &str, zone: &str) -> Value {
+pub(super) fn scheduled(schedule: &str, zone: &str) -> Value {
     json!({ "schedule": schedule, "timezone": zone,
             "params": { "p": "a" }, "tags": { "dc": "1:1" } })
 }
 
 impl Cluster {
     /// Asserts that what `text` means runs only with consent, also as a whole. Returns that time.
-    fn assert_lost(&self, text: &str) -> Wall {
+    pub(super) fn assert_lost(&self, text: &str) -> Wall {
         let ((past, at), given) = (self.meant(text), Values::new());
         let terms = |lost| Terms::new(lost).with_repeats(true);
         let missing = |lost| past.of_time(at, &given, &terms(lost)).map(drop);
@@ -297,7 +297,7 @@ fn days_of_a_lost_backfill_keep_their_times_after_a_new_schedule() {
         let last = time("2026-12-03T13:00:00Z");
         cluster.repair("run --for", last, true).unwrap();
         let (state, job) = (&cluster.bench.state, cluster.job());
-        let times = Schedules::default().times_for(state, &job, last, true);
+        let times = Schedules::default().times_for(state, &job, last, (true, None));
         assert_eq!(times.time, "2026-12-03T13:00:00Z");
         cluster.succeed("job next");
         assert_eq!(cluster.meant("2026-12-03").1, last);

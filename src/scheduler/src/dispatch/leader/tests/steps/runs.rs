@@ -327,7 +327,8 @@ fn periods_of_successive_runs_have_no_gap_and_no_overlap() {
             let mut last = schedules.next_after(state, &job, time(from)).unwrap();
             for _ in 0..15 {
                 let Some(next) = schedules.next_after(state, &job, last) else { break };
-                let times = [last, next].map(|time| schedules.times_for(state, &job, time, false));
+                let times =
+                    [last, next].map(|time| schedules.times_for(state, &job, time, (false, None)));
                 assert_eq!(times[1].previous.as_ref(), Some(&times[0].time), "{schedule}");
                 last = next;
             }
