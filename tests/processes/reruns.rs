@@ -209,3 +209,22 @@ fn step_and_time_that_are_marked_as_done_show_who_decided() {
         assert!(said.contains("not-needed") && said.matches(by).count() == 2, "{said}");
     }
 }
+
+#[test]
+fn retry_names_its_run_after_the_history_has_deleted_the_first_attempt() {
+    let cluster = Cluster::start_with(1, 0, &["--history-rows-per-job", "2"]);
+    let config = work(&cluster, "job", "test -e fixed");
+    let job = json!({ "name": "job", "schedule": "@manually", "retries": 2,
+                      "executor": "shell", "executor_config": config });
+    cluster.put_job(0, &job);
+    run(&cluster, 0, "job run job --for yesterday --wait 1m");
+    let last = wait("only the retries", || {
+        let all = cluster.get(0, "/v1/jobs/job/executions")?.json();
+        let all = all.as_array().filter(|all| all.iter().all(|it| it["attempt"] != 1))?;
+        let last = all.iter().find(|it| it["attempt"] == 3 && it["outcome"] == "failed")?;
+        last["id"].as_str().map(str::to_owned)
+    });
+    fs::write(cluster.path("fixed"), "").unwrap();
+    says(&cluster, 0, &format!("rerun {last} --job job --lost --wait 1m"), "");
+    assert_eq!(lines(&cluster.path("done")).len(), 1);
+}

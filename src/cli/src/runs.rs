@@ -228,12 +228,17 @@ fn repeat(args: &RepeatArgs, client: &ClusterClient) -> Result<Value, ExitError>
     let run = args.run.fetch(client)?;
     let (job, id) = (text(&run, "job"), text(&run, "id"));
     let query = Vec::from_iter(args.dry_run.then_some(("dry_run", "true")));
-    let send = |version: Option<&str>| {
+    let send_for = |id: &str, version: Option<&str>| {
         let body = args
             .consent
             .added_to(json!({ "from": args.from, "all": args.all, "version": version }));
-        let path = ["v1", "jobs", &job, "runs", &id, "repeat"];
+        let path = ["v1", "jobs", &job, "runs", id, "repeat"];
         client.call(&Method::POST, &path, &query, Some(&body), ANSWER_TIMEOUT)
+    };
+    let send = |version: Option<&str>| match send_for(&id, version)? {
+        // A run has the id of its first attempt, which the history may have deleted.
+        answer if answer.status.as_u16() == 404 => send_for(&args.run.id, version),
+        answer => Ok(answer),
     };
     let mut answer = send(args.definition.as_deref())?;
     if answer.body["code"] == "changed" {
