@@ -7,8 +7,8 @@ use crate::model::options::Rules;
 use crate::model::recent::{FormerSchedule, Recent};
 use crate::time::Wall;
 
-/// The most former schedules of a job. Runs for still older times get their period from the present
-/// schedule.
+/// The most former schedules of a job, and the most time zones without one. Runs for still older
+/// times get their period from the present schedule.
 const SCHEDULES_MAX: usize = 8;
 
 /// The schedule of a job that gives it no times.
@@ -21,7 +21,7 @@ impl FormerSchedule {
         Self { schedule: NO_TIMES.to_owned(), timezone: zone.to_owned(), ..Self::default() }
     }
 
-    /// Returns whether it stands only for the time zone of the runs that were created until its end.
+    /// Returns whether it only tells the time zone of the runs that have started until its end.
     pub fn is_zone_only(&self) -> bool {
         self.schedule == NO_TIMES
     }
@@ -72,7 +72,12 @@ impl Job {
 
     fn add_former(&mut self, former: FormerSchedule) {
         self.recent.edit(|Recent { schedules, .. }| {
-            schedules.drain(..schedules.len().saturating_sub(SCHEDULES_MAX - 1));
+            let is_alike = |it: &Arc<FormerSchedule>| it.is_zone_only() == former.is_zone_only();
+            if schedules.iter().filter(|it| is_alike(it)).count() >= SCHEDULES_MAX
+                && let Some(oldest) = schedules.iter().position(is_alike)
+            {
+                schedules.remove(oldest);
+            }
             schedules.push(Arc::new(former));
         });
     }

@@ -52,7 +52,9 @@ impl Schedules {
                 firsts.filter_map(|first| self.period_start(state, first, time, is_anew)).max()
             }
         };
-        let former = kept.map(FormerSchedule::of_zone).or(former).map(|it| job.with_schedule(&it));
+        let former = kept.map(FormerSchedule::of_zone).or(former);
+        let former = former.or_else(|| zone_of_child(state, job, time));
+        let former = former.map(|it| job.with_schedule(&it));
         let spec = &former.as_ref().unwrap_or(job).spec;
         let text = |time| local_text(state, spec, time);
         let mut times = RunTimes::new(text(time), previous.map(text));
@@ -166,6 +168,19 @@ fn schedule_at(state: &State, job: &Job, time: Wall) -> Option<FormerSchedule> {
     })
 }
 
+/// Returns the former time zone in which a child job has followed a past time, or would have.
+fn zone_of_child(state: &State, job: &Job, time: Wall) -> Option<FormerSchedule> {
+    state.last_rescheduling(job).filter(|last| job.spec.is_child() && time <= *last)?;
+    let (formers, roots) = (state.former_schedules(job), state.firsts_of(&job.spec.name));
+    let roots = roots.iter().filter_map(|it| state.job(it));
+    let mut ends = roots.filter_map(|it| Schedules::default().former_of(state, it, time, false));
+    // A new time zone of the cluster has ended that of the child with the schedule of its root.
+    let end = ends.next().map(|it| it.until);
+    let is_own =
+        |it: &FormerSchedule| (it.since < time && time <= it.until) || Some(it.until) == end;
+    formers.iter().map(|it| &**it).find(|it| it.is_zone_only() && is_own(it)).cloned()
+}
+
 /// Returns whether the schedule and the calendars of `job` have this time.
 fn has_time(state: &State, job: &Job, time: Wall) -> bool {
     // A shared cache knows a schedule by the name and the revision of its job.
@@ -181,7 +196,7 @@ fn lost_schedule<'a>(state: &'a State, job: &'a Job, time: Wall) -> Option<&'a F
 
 /// Returns the time zone that a job had at a past time, as far as it remembers.
 pub(super) fn zone_at(state: &State, job: &Job, time: Wall) -> Zone {
-    match schedule_at(state, job, time) {
+    match zone_of_child(state, job, time).or_else(|| schedule_at(state, job, time)) {
         Some(former) => time_zone_of(state, &job.with_schedule(&former).spec),
         None => time_zone_of(state, &job.spec),
     }
@@ -198,7 +213,7 @@ pub(super) fn recorded_zone(state: &State, job: &Job, record: &Execution) -> Opt
             let formers = state.former_schedules(job);
             let then = formers.iter().find(|it| at <= it.until)?;
             let former = Schedules::default().former_of(state, job, record.time(), false);
-            if former.is_some() {
+            if former.or_else(|| zone_of_child(state, job, record.time())).is_some() {
                 return None;
             }
             time_zone_of(state, &job.with_schedule(then).spec)

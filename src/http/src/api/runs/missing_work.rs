@@ -181,6 +181,11 @@ pub(crate) async fn plan_time(
         Err(_) => return Ok(None),
     };
     keep_time(asked, (state, job), options, time);
+    let zone = past.kept_zone(time);
+    if !zone.is_empty() {
+        let request = &mut Arc::make_mut(options.rest.get_or_insert_default()).request;
+        (request.time, request.zone) = (Some(time), zone);
+    }
     let own = past.inputs_at(time);
     let inputs = read_inputs(asked, (state, job), own, time).await?;
     let notes = plan_work(asked, (state, job), options, (past, time), is_whole).await?;

@@ -9,11 +9,10 @@ use super::recorded_times::ZONES_APART;
 use crate::dispatch::run_times::{period, recorded_day, zone_at};
 use crate::dispatch::timing::{Schedules, time_zone_of};
 use crate::id::JobName;
-use crate::model::execution::Execution;
+use crate::model::execution::{Execution, Outcome};
 use crate::model::job::Job;
 use crate::state::State;
 use crate::time::Wall;
-use crate::verdict::may_have_effect;
 
 /// A parent's time on such a day would give the child a date that it has had already.
 #[derive(Debug, Default)]
@@ -28,9 +27,8 @@ pub(super) struct FormerDays {
 impl FormerDays {
     /// Adds the days that a backfill of a lost cluster may have run. Call it before the records.
     pub(super) fn add_job(&mut self, state: &State, job: &Job) {
-        let formers = job.recent.schedules.iter().filter(|it| !it.is_zone_only());
         let recovered = state.rescheduled_backfills(job).next().and(state.in_doubt_until(job));
-        let Some(until) = formers.map(|it| it.until).max().max(recovered) else { return };
+        let Some(until) = own_schedule_end(job).max(recovered) else { return };
         self.state.get_or_insert_with(|| state.clone());
         self.jobs.insert(job.spec.name.clone(), until);
         for backfill in state.rescheduled_backfills(job) {
@@ -43,7 +41,8 @@ impl FormerDays {
     }
 
     pub(super) fn add_record(&mut self, record: &Execution) {
-        let has_work = may_have_effect(record) || record.course.is_in_doubt;
+        // A rerun repairs a failure under its own time.
+        let has_work = record.outcome != Outcome::Skipped || record.course.is_in_doubt;
         if !(has_work && self.jobs.contains_key(&record.job)) {
             return;
         }
@@ -70,7 +69,7 @@ impl FormerDays {
         }
     }
 
-    /// Returns the jobs that have done work on the day of a time.
+    /// Returns the jobs that have a run of their own on the day of a time.
     pub(super) fn done_at(&self, time: Wall) -> impl Iterator<Item = &JobName> {
         self.at(time, false)
     }
@@ -85,4 +84,16 @@ impl FormerDays {
         let near = near.take_while(move |((start, _), _)| *start <= time);
         near.filter(move |(_, (end, lost))| time <= *end && *lost == is_lost).map(|it| &it.0.1)
     }
+}
+
+/// Returns when a child job last had a schedule of its own.
+fn own_schedule_end(job: &Job) -> Option<Wall> {
+    let own = job.recent.schedules.iter().rfind(|it| !it.is_zone_only());
+    own.filter(|_| job.spec.is_child()).map(|it| it.until)
+}
+
+/// Returns whether a time is one of a job's parents, from when it still had a schedule of its own.
+pub(super) fn precedes_parents(state: &State, job: &Job, time: Wall) -> bool {
+    Some(time) <= own_schedule_end(job)
+        && Schedules::default().former_of(state, job, time, false).is_none()
 }

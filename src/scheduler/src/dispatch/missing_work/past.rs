@@ -238,6 +238,13 @@ impl Past {
         self.accounts(Values::new()).with_records(time, &Values::new()).inputs()
     }
 
+    /// Returns the time zone that a whole run for a time needs to keep its date, or an empty text.
+    #[doc(hidden)]
+    pub fn kept_zone(&self, time: Wall) -> String {
+        let time = self.accounts(Values::new()).with_records(time, &Values::new());
+        Work::whole(&self.state, &self.job, &time, &Terms::new(true)).rest.request.zone
+    }
+
     /// Returns the results that the job gives its children for a time; `None` without a success.
     pub fn results_at(&self, time: Wall) -> Option<Values> {
         let time = self.accounts_with(&Values::new()).ok()?.0.with_records(time, &Values::new());
@@ -339,6 +346,9 @@ impl Past {
             work.doubt(&terms);
         }
         work.check_damage(&self.job, time, &terms);
+        if !time.records.is_empty() {
+            work.check_own_day((&self.state, &self.job), time, &terms);
+        }
         let overlap = time.records.is_empty().then(|| former.overlap(self, account.time)).flatten();
         for unclear in overlap.into_iter().chain(self.by_other_defaults(time, named)) {
             work.add_repeat(unclear, &terms);

@@ -10,12 +10,13 @@ use std::time::Duration;
 use chrono::NaiveDate;
 
 use super::check::Repetition;
+use super::former_days::precedes_parents;
 use super::past::Past;
 use crate::dispatch::repeats::RepeatError;
 use crate::dispatch::run_times::{self, last_meant, period, recorded_day, zone_at};
 use crate::dispatch::timing::{Schedules, local_text, time_zone_of};
 use crate::model::backfill::TIMES_MAX;
-use crate::model::execution::Execution;
+use crate::model::execution::{Execution, Outcome};
 use crate::model::job::Job;
 use crate::model::late_times::Span;
 use crate::model::run_values::Values;
@@ -166,7 +167,9 @@ impl Past {
         };
         for run in &accounts.runs {
             let first = &run.records[0];
-            if !(is_scheduled || run.results.is_regular || was_scheduled(first)) {
+            let is_spared =
+                first.outcome == Outcome::Skipped && precedes_parents(state, job, first.time());
+            if is_spared || !(is_scheduled || run.results.is_regular || was_scheduled(first)) {
                 continue;
             }
             let times = first.span.map_or_else(|| vec![first.time()], |it| self.times_of(it));

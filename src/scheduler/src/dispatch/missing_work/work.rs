@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use super::check::{Findings, Repetition, Start, lost_beside};
+use super::former_days::precedes_parents;
 use super::terms::Terms;
 use crate::dispatch::repeats::{self, RepeatError, Version};
 use crate::dispatch::run_times::recorded_zone;
 use crate::dispatch::timing::local_text;
 use crate::id::{JobName, NodeName};
+use crate::model::execution::Outcome;
 use crate::model::job::{Job, JobSpec};
 use crate::model::node_tags::node_count;
 use crate::model::rerun::PlannedRun;
@@ -144,6 +146,20 @@ impl Work {
     pub(crate) fn check_damage(&mut self, job: &Job, time: &TimeRecords, terms: &Terms) {
         if time.may_be_damaged(job) {
             let reason = "a success may lie in the gap that damage has left in the history";
+            self.add_repeat(Repetition::of_run(reason.to_owned()), terms);
+        }
+    }
+
+    /// Asks for consent if a child may have done the day of a time that it has not begun.
+    pub(crate) fn check_own_day(
+        &mut self,
+        (state, job): (&State, &Job),
+        time: &TimeRecords,
+        terms: &Terms,
+    ) {
+        let has_begun = time.records.iter().any(|it| it.outcome != Outcome::Skipped);
+        if !has_begun && precedes_parents(state, job, time.account.time) {
+            let reason = "the job had its own schedule then, and may have run on that day";
             self.add_repeat(Repetition::of_run(reason.to_owned()), terms);
         }
     }

@@ -40,6 +40,7 @@ impl Entry<'_> {
         let work = Work::of(state, self.job, &time, &terms);
         let mut work = work.map_or_else(|why| self.block(why.to_string()), Some)?;
         work.check_damage(self.job, &time, &terms);
+        work.check_own_day((state, self.job), &time, &terms);
         work.rest.request.is_by_present_schedule |= self.times.is_of_lost_backfill(self.time);
         let absent = Line { reason: Work::ABSENT.to_owned(), ..self.line.about(&work.absent) };
         let others = [(LeftOut::Lost, self.line.about(&work.lost)), (LeftOut::Blocked, absent)];

@@ -3,9 +3,9 @@
 use super::doubt_by_name::{scheduled, with_lost_backfill};
 use super::links::call;
 use super::missing_work::NIGHT;
-use super::reruns::{HOUR, daily, night};
+use super::reruns::{HOUR, child, daily, night};
 use super::*;
-use crate::dispatch::missing_work::Past;
+use crate::dispatch::missing_work::{Past, Terms};
 use crate::model::backfill::{BackfillOptions, Redo};
 use crate::verdict::Verdict;
 
@@ -153,6 +153,7 @@ fn job_without_a_schedule_keeps_its_dates_in_a_new_zone() {
         assert_eq!(cluster.meant(DAYS[1]).1, at(DAYS[1], 2), "{is_called} {is_of_cluster}");
         assert_eq!(cluster.date_of_repair(DAYS[1], false).as_deref(), Some(DAYS[1]));
         assert_eq!(cluster.date_of_repair(DAYS[1], false), None);
+        assert_eq!(cluster.meant(DAYS[1]).0.kept_zone(at(DAYS[1], 2)), "UTC");
         // A day that has not run gets its date from the new zone.
         cluster.backfill_day("root", "2026-11-20", |_| ());
         if !is_called {
@@ -216,4 +217,39 @@ fn child_keeps_the_time_of_its_day_when_its_parent_gets_another_schedule() {
     cluster.put(daily("root", 5));
     assert_eq!(cluster.date_of_repair(DAYS[1], false), None);
     assert_eq!(cluster.meant(DAYS[0]).1, at(DAYS[0], 5));
+}
+
+#[test]
+fn spared_day_of_a_new_child_stays_with_its_own_time() {
+    for outcome in [Outcome::Succeeded, Outcome::Failed] {
+        let mut cluster = night(&[daily("job", 13), daily("root", 14)]);
+        cluster.finish(|_| outcome);
+        cluster.pass(HOUR);
+        cluster.fail("root");
+        cluster.pass(MINUTE);
+        cluster.put(follower(""));
+        let day = &NIGHT[..10];
+        cluster.backfill_day("root", day, |_| ());
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["root"], "{outcome:?}");
+        assert_eq!(cluster.meant(day).1, time(NIGHT));
+        cluster.repair("rerun", at(day, 14), false);
+        assert_eq!(cluster.active(), "");
+        cluster.repair_with("rerun", at(day, 14), &Terms::new(false).with_repeats(true));
+        assert_eq!(cluster.active(), "job");
+    }
+}
+
+#[test]
+fn child_follows_a_rerun_with_the_date_of_its_parent_in_a_new_zone_of_the_cluster() {
+    for day in [DAYS[1], &NIGHT[..10]] {
+        let mut cluster = night(&[daily("job", 13), child("next", &["job"])]);
+        cluster.fail("job");
+        cluster.backfill_day("job", DAYS[1], |it| it.has_children = false);
+        cluster.fail("job");
+        cluster.set_zone("Pacific/Auckland");
+        cluster.repair("run --for", at(day, 0), false).unwrap();
+        assert_eq!(cluster.variable("job", "DATE"), day);
+        cluster.succeed("job");
+        assert_eq!(cluster.variable("next", "DATE"), day);
+    }
 }
