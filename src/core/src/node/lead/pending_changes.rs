@@ -8,6 +8,7 @@ use crate::id::{CommandId, JobName};
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::command::{ClusterRule, Command};
+use crate::state::parts::Part;
 use crate::time::Wall;
 
 /// The most jobs of a change that get an entry each in an index. More would make the turn too long.
@@ -17,8 +18,8 @@ const INDEXED_MAX: usize = 4_096;
 type Changed = (JobName, Option<Wall>);
 
 /// Changes that this leader has proposed and that are not applied yet: those of jobs, with the
-/// first of the new scheduled times, those of the time zone or the calendars of the cluster, and
-/// deletions of notification rules.
+/// first of the new scheduled times, those of the time zone or the calendars of the cluster,
+/// deletions of notification rules, and parts of transactions.
 #[derive(Debug, Default)]
 pub(super) struct PendingChanges {
     zones: BTreeSet<CommandId>,
@@ -28,10 +29,15 @@ pub(super) struct PendingChanges {
     firsts: BTreeMap<(JobName, CommandId), Option<Wall>>,
     large: BTreeSet<CommandId>,
     deleted_rules: BTreeMap<CommandId, BTreeSet<String>>,
+    /// The parts that others will follow, each with its transaction.
+    parts: BTreeMap<CommandId, CommandId>,
 }
 
 impl PendingChanges {
     pub(super) fn on_proposed(&mut self, id: CommandId, state: &State, command: &Command) {
+        if let Command::Transaction(Part { transaction, is_last: false, .. }) = command {
+            self.parts.insert(id, *transaction);
+        }
         let mut jobs = Vec::new();
         for (edit, timing) in state.edits_of(command) {
             match edit.renames() {
@@ -83,6 +89,7 @@ impl PendingChanges {
     /// The change was applied, or the log did not accept it.
     pub(super) fn on_settled(&mut self, id: CommandId) {
         self.zones.remove(&id);
+        self.parts.remove(&id);
         self.deleted_rules.remove(&id);
         let jobs = self.jobs.remove(&id).unwrap_or_default();
         // A write that was proposed twice may have been small the first time.
@@ -107,6 +114,11 @@ impl PendingChanges {
     /// Returns whether a change of the cluster's time zone or calendars is pending.
     pub(super) fn changes_zone(&self) -> bool {
         !self.zones.is_empty()
+    }
+
+    /// Returns whether a part of a transaction is pending, other than the write `id`.
+    pub(super) fn has_other_part(&self, transaction: CommandId, id: CommandId) -> bool {
+        self.parts.iter().any(|(other, of)| *of == transaction && *other != id)
     }
 
     /// Returns whether the deletion of this notification rule is pending.

@@ -12,7 +12,7 @@ use crate::consensus::BootOptions;
 use crate::dispatch::agent::lost;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
 use crate::id::{Boot, ClusterId, ExecutionId, JobName};
-use crate::jobs::definitions::Edit;
+use crate::jobs::definitions::{Definition, Edit};
 use crate::node::peers::message::Refusal;
 use crate::node::request::{RequestError, Write};
 use crate::node::tests::config;
@@ -352,4 +352,29 @@ fn new_leader_follows_an_inherited_entry_that_sets_the_clock_back() {
         bench.ask(Lead::run);
         assert_eq!(bench.ask(Lead::cluster_now), Some(bench.state.last_stamp()));
     }
+}
+
+#[test]
+fn part_of_a_change_waits_until_the_leader_has_applied_the_one_before() {
+    let mut bench = Bench::lead();
+    let write = |bench: &mut Bench, seq, part: &Part<Edit>| {
+        let (id, write) =
+            (CommandId { node: OTHER, boot: Boot(1), seq }, Write::Part(part.clone()));
+        bench.ask(|lead, context| lead.on_forward(context, OTHER, id, &write, None));
+        id
+    };
+    let job = br#"{"name": "a", "schedule": "0 12 * * *", "command": "true"}"#;
+    let spec = Arc::new(crate::jobs::json::parse_job(job, &|_| Ok(())).unwrap());
+    let zone = |name: &str| Definition::Timezone(name.to_owned()).into();
+    let first = Edit::new(zone(bench.state.timezone()), zone("Asia/Kolkata"));
+    let last = Edit::new(Definition::Job(spec.name.clone(), None).into(), spec.into());
+    let (first, last) = (Part::new(0, 2, vec![first]), Part::new(1, 2, vec![last]));
+    let id = write(&mut bench, 1, &first);
+    write(&mut bench, 2, &last);
+    assert_eq!(bench.refusal(), Refusal::NotYet);
+    bench.lead.on_applied(id, Applied::Repeated);
+    write(&mut bench, 2, &last);
+    bench.effects();
+    let next = bench.state.jobs().next().unwrap().next.unwrap();
+    assert!(next.to_string().ends_with("T06:30:00Z"), "{next}");
 }

@@ -90,6 +90,12 @@ impl Lead {
         write: &Write,
         by: Option<Arc<Author>>,
     ) -> Result<(), Refusal> {
+        // A follower can apply a part first, and send the next one. That needs the staged edits.
+        if let (Write::Part(part), Some(leading)) = (write, &self.leading)
+            && leading.pending.has_other_part(part.transaction, id)
+        {
+            return Err(Refusal::NotYet);
+        }
         let jobs = || changed_jobs(context.state, write).into_iter().map(|(name, _)| name);
         let updated = context.state.after_pass_of(|| jobs().chain(write.runs()));
         let state = updated.as_ref().unwrap_or(context.state);
