@@ -172,11 +172,19 @@ impl Reruns {
         let own = self.ended(job, time).iter().filter(|it| !it.is_manual());
         let decided = own.filter(|it| !it.follows_variant()).min_by_key(|it| it.id);
         let follows = first.is_some_and(|it| it.trigger == Trigger::Parent);
+        // A time without a regular run has the values of its last backfill.
+        let backfilled = || {
+            let is_backfill = |it: &&Arc<Execution>| {
+                it.course.request.as_ref().is_some_and(|it| it.is_by_present_schedule)
+            };
+            self.ended(job, time).iter().filter(is_backfill).max_by_key(|it| it.group)
+        };
         not_begun()
             .or(decided)
             .filter(|it| follows && it.outcome != Outcome::Skipped)
             .or(first)
             .or_else(not_begun)
+            .or_else(backfilled)
             .is_some_and(|it| !have_same_params(it, done) && have_same_params(it, rerun))
     }
 
@@ -282,7 +290,9 @@ fn is_repeated_as_lost(
             && it.outcome != Outcome::Succeeded
             && it.course.request.as_ref().is_some_and(|it| !it.nodes.is_empty())
     });
-    let is_outlived = (done.is_rerun() || done.trigger == Trigger::Parent)
+    // The late success of a lost run can be deleted before the rerun that has replaced it.
+    let was_lost = earlier.iter().any(|it| it.id == done.id && it.outcome == Outcome::Lost);
+    let is_outlived = (done.is_rerun() || done.trigger == Trigger::Parent || was_lost)
         && earlier.iter().any(|it| it.outcome != Outcome::Succeeded);
     let may_be_deleted = (is_whole && has_failed_later) || is_outlived;
     Exemption::SuccessForgotten

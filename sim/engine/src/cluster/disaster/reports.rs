@@ -67,7 +67,9 @@ pub(super) fn wrong_report(
     let Some(line) = report.and_then(|it| it.times?.pop()) else {
         // A backup lacks earlier schedules, calendars and default zones. Their times lie in a gap.
         let may_be_edited = |it: &Job| {
+            // A restore in place gives an interval an anchor from before the schedule it replaces.
             time <= it.anchor
+                || it.spec.schedule.contains("@every")
                 || !it.spec.rules().calendars.is_empty()
                 || it.spec.timezone.is_empty()
         };

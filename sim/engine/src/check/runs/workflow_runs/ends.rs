@@ -5,7 +5,7 @@
 //!   parent ends. It is skipped if that end is not as its `run_on` says. Otherwise it runs once
 //!   each parent has ended like that since its last run, and not before.
 //! - A late success makes up for the failure of a job's last run. One that has started late does so
-//!   for an older run too.
+//!   for an older run too. The children of a time that is marked as done have followed the mark.
 //! - No child starts without the end of a parent, or twice for one.
 //!
 //! The checker `steps` judges the children of reruns and backfills.
@@ -35,6 +35,8 @@ pub(super) struct Ends {
     met: BTreeMap<JobName, (LogIndex, BTreeSet<JobName>)>,
     /// The runs after which each version of a child has started.
     followed: BTreeSet<(JobName, Revision, ExecutionId)>,
+    /// The times that were marked as done.
+    marked: BTreeSet<(JobName, Wall)>,
 }
 
 /// The ended executions of one run.
@@ -124,6 +126,9 @@ impl WorkflowRuns {
         let mut changed = BTreeMap::new();
         for execution in own().filter(|it| !it.outcome.is_open()) {
             self.ends.runs.entry(execution.group).or_default().add(execution);
+            self.ends
+                .marked
+                .extend(execution.mark().map(|_| (execution.job.clone(), execution.time())));
             changed.insert(execution.group, execution);
         }
         let mut ends: BTreeMap<JobName, Vec<(&Execution, End)>> = BTreeMap::new();
@@ -133,7 +138,12 @@ impl WorkflowRuns {
             let end = if is_open || job.is_none() {
                 End::Other
             } else {
-                self.ends.close(&execution.job, run, level)
+                let is_marked =
+                    self.ends.marked.contains(&(execution.job.clone(), execution.time()));
+                match self.ends.close(&execution.job, run, level) {
+                    End::LateSuccess if is_marked => End::Other,
+                    end @ (End::Succeeded | End::Failed | End::LateSuccess | End::Other) => end,
+                }
             };
             for child in self.children_of(&execution.job) {
                 ends.entry(child.clone()).or_default().push((execution, end));
