@@ -269,7 +269,7 @@ impl<'a> AdmissionView<'a> {
             return Some(old);
         }
         if !execution.is_approval()
-            && let Some(Reached { label, max }) = self.state.lacking_yielded(execution)
+            && let Some(Reached { label, max }) = self.state.lacking_yielded(&job.spec, execution)
         {
             return Some(Hold::Limit { label: label.to_owned(), max });
         }

@@ -139,7 +139,11 @@ impl Limits {
     }
 
     /// Returns the limits of a job for which `run` does not count yet.
-    fn new_for(&self, spec: &JobSpec, run: ExecutionId) -> impl Iterator<Item = (&str, u32)> {
+    pub(crate) fn new_for(
+        &self,
+        spec: &JobSpec,
+        run: ExecutionId,
+    ) -> impl Iterator<Item = (&str, u32)> {
         let has = move |label: &str| {
             self.held.get(&run).is_some_and(|own| own.iter().any(|it| it == label))
         };

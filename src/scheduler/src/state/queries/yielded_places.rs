@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::id::{ExecutionId, JobName};
 use crate::model::execution::Execution;
+use crate::model::job::JobSpec;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::limits::Reached;
@@ -85,11 +86,23 @@ impl State {
         around.into_iter().flatten().filter(|it| yielded.contains_key(&it.id))
     }
 
-    /// Returns a limit in which the runs around an execution cannot get their places back.
-    pub(crate) fn lacking_yielded(&self, execution: &Execution) -> Option<Reached<'_>> {
+    /// Returns a limit in which the runs around an execution cannot get their places back, beside
+    /// the one that it needs for the labels of `spec`.
+    pub(crate) fn lacking_yielded(
+        &self,
+        spec: &JobSpec,
+        execution: &Execution,
+    ) -> Option<Reached<'_>> {
         let limits = self.limits();
         let labels = self.yielding_runs(execution).filter_map(|it| limits.yielded().get(&it.id));
-        let labels = Vec::from_iter(labels.flatten());
+        let mut labels = Vec::from_iter(labels.flatten());
+        if !labels.is_empty() && self.level >= Level::RECORDED_WORK {
+            let borrowed = self.borrowed_labels(spec, execution);
+            let own = limits.new_for(spec, execution.group).map(|it| it.0);
+            let own = own.filter(|label| !borrowed.iter().any(|it| it == label));
+            let own = own.filter_map(|label| labels.iter().find(|it| **it == label).copied());
+            labels.extend(Vec::from_iter(own));
+        }
         // A caller and its called run can both have a place.
         let full = labels.iter().find_map(|label| {
             let (max, needed) =

@@ -363,3 +363,26 @@ fn approval_in_a_called_job_ends_with_the_timeout_of_its_caller() {
     let approval = state.waiting().find(|it| it.is_approval()).unwrap();
     assert_eq!(state.approval_deadline(approval), cluster.bench.now.wall + MINUTE);
 }
+
+#[test]
+fn step_waits_until_there_are_places_for_itself_and_for_its_run() {
+    let (labels, tags) = (json!({ "db": "a" }), json!({ "dc": "1:1" }));
+    let config = json!({ "job": "load", "timeout": "2m" });
+    let wait = json!({ "name": "wait", "executor": "wait", "executor_config": config });
+    let build = json!({ "name": "build", "run_on": "always", "metadata": labels });
+    let mut cluster = Cluster::new(json!({ "steps": [wait, build] }));
+    cluster.put(json!({ "name": "load", "metadata": labels, "schedule": "9 12 * * *" }));
+    cluster.put(
+        json!({ "name": "other", "metadata": labels, "tags": tags, "schedule": "1 12 * * *" }),
+    );
+    cluster.run();
+    // The active run now counts for the label of its job, and its old step for the same one.
+    cluster.put(json!({ "metadata": labels, "tags": tags }));
+    cluster.apply(Command::Rule(ClusterRule::Limit { label: "db".into(), max: Some(2) }));
+    (0..5).for_each(|_| cluster.pass(MINUTE / 2));
+    assert_eq!(cluster.active(), "other");
+    cluster.succeed("other");
+    cluster.pass(MINUTE / 4);
+    assert_eq!(cluster.active(), "build");
+    assert_eq!(Vec::from_iter(cluster.bench.state.limits().iter()), [("db", 2, 2)]);
+}
