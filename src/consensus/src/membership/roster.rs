@@ -486,7 +486,8 @@ impl Roster {
             self.check_no_newcomer(message)?;
         }
         let is_to_me = header.dst.id == self.me().id;
-        if let Some(copy) = self.copy_of(&header.src) {
+        let copy = self.copy_of(&header.src);
+        if let Some(copy) = copy {
             if self.now < self.displaced_quiet {
                 return Ok(());
             }
@@ -496,7 +497,12 @@ impl Roster {
         if is_to_me {
             self.succeed_copy(header.dst);
         }
-        self.try_drive(|foca, out| foca.handle_data(message, out)).map_err(|e| malformed(&e))?;
+        // Each renewal cancels foca's suspicions. If two displaced nodes believed each other that
+        // they are dead, they would renew for ever, and never find out that the copies have died.
+        if copy.is_none() || header.message != foca::Message::TurnUndead {
+            self.try_drive(|foca, out| foca.handle_data(message, out))
+                .map_err(|e| malformed(&e))?;
+        }
         self.joins.on_heard(from);
         if self.cluster.or(self.leaning).is_none() && header.src.server && is_to_me {
             self.leaning = theirs;

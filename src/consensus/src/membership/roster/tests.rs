@@ -257,6 +257,25 @@ fn original_gets_its_place_back_however_long_its_copy_has_run() {
 }
 
 #[test]
+fn nodes_that_were_all_displaced_by_copies_find_each_other_again() {
+    for (seed, count) in (0..8).flat_map(|seed| [(seed, 2), (seed, 3)]) {
+        let mut world = World::new(seed);
+        world.names.insert("all".to_owned(), (0..count).map(addr).collect());
+        let slow = |n| Config { profile: Profile::Wan, retry_interval: SEC, ..config(n, &["all"]) };
+        (0..count).for_each(|n| world.start(n, slow(n)));
+        world.run_until(60 * SEC, World::is_complete);
+        for n in 0..count {
+            let mut copy = slow(count + n);
+            (copy.me.id, copy.me.boot) = (id(n), Boot(2));
+            world.start(count + n, copy);
+        }
+        world.run_for(20 * SEC);
+        (count..2 * count).for_each(|at| world.stop(at));
+        world.run_until(300 * SEC, World::is_complete);
+    }
+}
+
+#[test]
 fn nodes_stay_known_to_each_other_for_an_hour_without_a_false_alarm() {
     let mut world = World::of(5, 5);
     world.loss_percent = 2;
