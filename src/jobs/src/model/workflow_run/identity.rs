@@ -89,7 +89,7 @@ impl WorkflowRun {
 /// The parts that one round takes over from the round before it.
 impl WorkflowRun {
     /// Returns the parts with which the pending step at `at` continues its `earlier` ones, and the
-    /// earlier ones that its list no longer has.
+    /// earlier ones for which it has no place.
     pub(super) fn continued_parts<'a>(
         &self,
         at: usize,
@@ -97,8 +97,11 @@ impl WorkflowRun {
     ) -> (Vec<Part>, Vec<&'a Part>) {
         let (step, mut by_item) = (&self.definition.all()[at], BTreeMap::<_, VecDeque<_>>::new());
         let value = |part: &Part| part.item.as_ref().map(|it| it.text());
+        // The success of a command that had this name is no decision of a person.
+        let (mut rest, earlier): (Vec<_>, Vec<_>) =
+            earlier.partition(|it| step.approval().is_some() && it.status == StepStatus::Succeeded);
         // A step that has got or lost its `for_each` has other pieces, and begins anew.
-        for part in earlier.filter(|it| it.item.is_some() == step.for_each.is_some()) {
+        for part in earlier.into_iter().filter(|it| it.item.is_some() == step.for_each.is_some()) {
             by_item.entry(value(part)).or_default().push_back(part);
         }
         // A list that cannot be read lets the step fail when its turn comes.
@@ -114,7 +117,8 @@ impl WorkflowRun {
             }
         });
         let parts = parts.collect();
-        (parts, by_item.into_values().flatten().filter(|it| it.has_effect()).collect())
+        rest.extend(by_item.into_values().flatten().filter(|it| it.has_effect()));
+        (parts, rest)
     }
 
     /// Returns the work of the steps that `next` lacks, unless it was undone.

@@ -105,6 +105,23 @@ fn step_that_was_removed_and_has_come_back_stays_done() {
 }
 
 #[test]
+fn step_that_comes_back_as_an_approval_waits_for_a_decision() {
+    let mail = json!({ "name": "mail", "parents": ["check"] });
+    for command in COMMANDS {
+        let mut cluster = night(&[with_steps(json!([{ "name": "check" }, mail]))]);
+        cluster.succeed("check");
+        cluster.fail("mail");
+        cluster.put(with_steps(json!([{ "name": "mail" }])));
+        cluster.repair(command, time(NIGHT), false);
+        cluster.fail("mail");
+        cluster.put(with_steps(json!([{ "name": "check", "executor": "approval" }, mail])));
+        cluster.repair(command, time(NIGHT), false);
+        assert!(cluster.bench.state.waiting().any(|it| it.is_approval()), "{command}");
+        assert!(!cluster.active().contains("mail"), "{command}");
+    }
+}
+
+#[test]
 fn step_that_gets_or_loses_its_list_needs_consent() {
     let job = |list: Value| with_steps(json!([{ "name": "pay", "for_each": list }]));
     let mut cluster = night(&[job(json!([1, 2]))]);
