@@ -210,7 +210,8 @@ pub struct Autopilot {
 /// A change of voters that waits until enough servers have confirmed that they can support it.
 #[derive(Clone, Debug)]
 struct Trial {
-    voters: BTreeSet<NodeId>,
+    /// The voters before the change, and after it.
+    change: [BTreeSet<NodeId>; 2],
     /// Time at which the change was first wanted.
     since: Mono,
     /// Last entry of the log at that time.
@@ -325,10 +326,10 @@ impl Autopilot {
             voters.contains(&view.leader) || !view.voters().contains(&view.leader),
             "a leader does not remove itself"
         );
-        // Answers count only for the set of voters for which they were awaited.
-        let trial = self.trial.take().filter(|trial| trial.voters == *voters);
-        let last = view.last;
-        let trial = trial.unwrap_or_else(|| Trial { voters: voters.clone(), since: now, last });
+        // Answers count only for the change for which they were awaited.
+        let change = [view.voters(), voters.clone()];
+        let trial = self.trial.take().filter(|trial| trial.change == change);
+        let trial = trial.unwrap_or(Trial { change, since: now, last: view.last });
         // An older answer may be from a server that has died since. A joint membership takes effect
         // when it is appended, so one without a quorum would stop the cluster.
         let answers = |server: &Server| server.id == view.leader || server.answered >= trial.since;

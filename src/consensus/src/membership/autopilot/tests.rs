@@ -225,6 +225,24 @@ fn a_change_waits_for_answers_to_what_was_sent_since_it_was_wanted() {
 }
 
 #[test]
+fn answers_that_were_awaited_for_a_promotion_do_not_confirm_a_removal() {
+    let mut autopilot = Autopilot::new(72 * HOUR);
+    let now = Mono::ZERO + SECOND;
+    let learner = Server { answered: now - SECOND / 10, ..server(2, Role::Learner) };
+    assert_eq!(autopilot.next_step(now, &view(&[server(1, Role::Voter), learner], &[])), None);
+    assert!(autopilot.is_waiting());
+
+    // The user of the engine has added two voters meanwhile. Both changes end with 1 and 2.
+    let mut servers = three();
+    (servers[1].answered, servers[2].answered, servers[2].wish) = (now, now, Wish::Leave);
+    let later = now + SECOND / 10;
+    assert_eq!(autopilot.next_step(later, &view(&servers, &[])), None);
+    servers[1].answered = later;
+    let remove = Step::Remove { id: NodeId(3), voters: voters([1, 2]) };
+    assert_eq!(autopilot.next_step(later, &view(&servers, &[])), Some(remove));
+}
+
+#[test]
 fn a_newcomer_takes_the_place_of_a_dead_voter_and_waits_until_it_is_sure() {
     let mut autopilot = Autopilot::new(72 * HOUR);
     let newcomer = server(4, Role::Learner);
