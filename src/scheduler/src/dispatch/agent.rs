@@ -525,6 +525,10 @@ impl Agent {
                 self.remove(execution);
                 self.effects
                     .push_back(Effect::Refused { execution, reason: "the disk took too long" });
+                // The leader would repeat the order only after some seconds.
+                if spec.run.lease.is_some() && !stopping && !self.is_draining {
+                    self.ask_for_lease(execution);
+                }
             }
             (Stage::Starting(spec), None) if !stopping => {
                 self.effects.push_back(Effect::Launch(spec));
