@@ -211,10 +211,12 @@ impl Leader {
         // disk was full, or it lacked a lease that is granted now and waits in `leases.unsent`.
         self.order_scan.refused.extend(node.disk_full.then_some(execution.id));
         let has_room_again = !node.disk_full && self.order_scan.refused.remove(&execution.id);
+        // A provoked repeat must not fill the step, or a scan would begin again without end.
+        let has_room_to_spare = step.orders.len() + 1 < limit(Limit::Orders, ORDERS_MAX);
         if let Some(&(to, at)) = self.sent.get(&execution.id)
             && to == session
             && now.mono < at + ORDER_REPEAT
-            && !is_provoked(Rare::RepeatedOrder)
+            && !(is_provoked(Rare::RepeatedOrder) && has_room_to_spare)
             && !has_room_again
             && !self.leases.unsent.contains_key(&execution.id)
         {
