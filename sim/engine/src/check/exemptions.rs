@@ -154,11 +154,16 @@ exemptions! {
         "The execution then ends as `lost`, and other runs can start while the process still runs.",
     ShortResultRepeated in "internals/guarantees":
         "Only a result of less than 1 KiB may be sent twice.",
+    EntriesForNewAddress in "internals/guarantees":
+        "when a server gets a new address, its unanswered entries are sent once more.",
     SnapshotRetried in "guides/recovery":
         "If it had no room for a snapshot that it was sent, that snapshot is sent again within \
          ten seconds.",
     SuccessForgotten in "guides/rerun":
         "failed, but the history may have deleted a success for that time",
+    NodeOfRetry in "guides/rerun":
+        "If the history has deleted the attempts before a failed retry, the rerun uses the node of \
+         that retry.",
     RepeatAllowed in "guides/rerun":
         "finished, and its input changes, or another run for that time has done it",
     TimeForgotten in "guides/rerun":

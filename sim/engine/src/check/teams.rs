@@ -98,13 +98,12 @@ impl TeamRules {
             self.starts.retain(|(team, _), _| teams.get(team).is_some());
         }
         let minute = model.last_stamp.as_secs() / 60;
-        // A clock that is set back returns to a minute whose starts may count again, or not. Those
-        // of later minutes count when it gets there.
-        if minute < before.last_stamp().as_secs() / 60 {
+        // A clock that is set back gets to minutes again, whose starts may count again, or not.
+        if minute != before.last_stamp().as_secs() / 60 {
             self.starts.retain(|(team, at), starts| {
                 let then = Wall::from_secs(*at * 60);
                 *starts = before.usage(team, then).runs_this_minute.min(*starts);
-                *at >= minute
+                *starts > 0
             });
         }
         if teams.is_empty() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cronclave_core::codec::log::Step;
 use cronclave_core::codec::record::Recovered;
+use cronclave_core::consensus::survey;
 use cronclave_core::id::LogIndex;
 use cronclave_disk::Inspection;
 use cronclave_disk::fs::{DiskPath, Harm, Mode};
@@ -96,7 +97,14 @@ impl Sim {
     /// Stops a machine, and takes files away from it.
     pub(super) fn lose_files(&mut self, host: usize, files: Files) {
         if self.machines[host].harm.before_loss.is_none() {
-            let before = self.machines[host].read_disk_without_power();
+            let mut before = self.machines[host].read_disk_without_power();
+            // A received snapshot is stored before it is installed, and acknowledged only then.
+            let node = self.machines[host].host.as_ref().and_then(|it| it.node.as_ref());
+            if let Some((log, applied)) = before.as_mut().zip(node.and_then(|it| it.raft().applied))
+                && survey(log).is_ok_and(|it| it.snapshot.is_some_and(|it| it.index > applied))
+            {
+                log.snapshot = None;
+            }
             self.crash(host, Keep::All);
             self.machines[host].harm.before_loss = before.map(Box::new);
             self.machines[host].lost_disks += 1;

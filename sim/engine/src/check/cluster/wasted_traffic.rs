@@ -13,7 +13,7 @@ use cronclave_core::codec::frame::Lane;
 use cronclave_core::consensus::{Appended, Message as Raft};
 use cronclave_core::decoding::decode_envelope;
 use cronclave_core::dispatch::message::{Message as Dispatch, Progress, Report};
-use cronclave_core::id::{CommandId, ExecutionId};
+use cronclave_core::id::{CommandId, ExecutionId, LogIndex};
 use cronclave_core::node::io::Input;
 use cronclave_core::node::message::Message;
 use cronclave_core::planted::stress::Rare;
@@ -80,6 +80,10 @@ struct Queued {
     items: BTreeSet<Sent>,
     /// The term and the checksum of the last snapshot that was announced.
     snapshot: Option<(u64, u32)>,
+    /// The receiver's address in the sender's Raft configuration, when the last frame was queued.
+    address: Option<String>,
+    /// The end of the sender's log when that address last changed.
+    readdressed_at: Option<LogIndex>,
 }
 
 impl Queued {
@@ -142,6 +146,13 @@ impl Queued {
         }
     }
 
+    /// Notes the receiver's address. openraft begins a new stream of appends for a new one.
+    fn note_address(&mut self, address: &str, last: Option<LogIndex>) {
+        if self.address.replace(address.to_owned()).is_some_and(|old| old != address) {
+            self.readdressed_at = last;
+        }
+    }
+
     fn has_entries(&self) -> bool {
         self.items.iter().any(|(_, item)| matches!(item, Item::Entry(_)))
     }
@@ -191,6 +202,13 @@ impl WastedTraffic {
         // A server that lags hears of a term before it enters it. The sum changes with either.
         let term = own.iter().chain(self.terms.get(&host)).sum();
         let queued = self.sessions.entry(id).or_default();
+        if let Some(status) = view.status_of(host)
+            && let Some((_, member)) =
+                status.members.iter().find(|it| view.host_with_id(*it.0) == Some(peer))
+        {
+            queued.note_address(&member.addr, status.last);
+        }
+        let readdressed_at = queued.readdressed_at;
         let items: Vec<Sent> =
             messages(payload).iter().flat_map(|it| queued.items_of(term, it)).collect();
         match items.first() {
@@ -203,7 +221,10 @@ impl WastedTraffic {
         sink.compared(CHECKER, 1);
         let provoked = &view.options.stress.rare;
         let is_waste = |item: &Item| {
+            let may_be_of_old_stream =
+                matches!(item, Item::Entry(index) if Some(LogIndex(*index)) <= readdressed_at);
             item.provoked_by().is_none_or(|it| !provoked.contains(&it))
+                && !Exemption::EntriesForNewAddress.allows(may_be_of_old_stream)
                 && !Exemption::ShortResultRepeated.allows(matches!(item, Item::Result(_, _, true)))
         };
         if let Some(item) = queued.push(*lane, items).into_iter().find(is_waste) {

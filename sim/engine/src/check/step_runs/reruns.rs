@@ -220,6 +220,7 @@ impl Reruns {
         };
         let is_allowed = |done: &Execution| {
             is_forgotten(done)
+                || (!nodes.is_empty() && is_on_node_of_retry(done, earlier, history))
                 || is_repeated_as_lost(state, execution, (done, earlier), history)
                 || is_repeated_for_unknown_node(state, execution, earlier, history)
         };
@@ -297,6 +298,15 @@ fn is_repeated_as_lost(
     let may_be_deleted = (is_whole && has_failed_later) || is_outlived;
     Exemption::SuccessForgotten
         .allows(history != Limits::default() && has_consent && may_be_deleted)
+}
+
+/// Returns whether the node of `done` may run again for another one, as a failed retry has done.
+fn is_on_node_of_retry(done: &Execution, earlier: &[Arc<Execution>], history: Limits) -> bool {
+    let has_failed_there = |it: &Arc<Execution>| {
+        it.is_retry() && it.outcome != Outcome::Succeeded && it.node == done.node
+    };
+    Exemption::NodeOfRetry
+        .allows(history != Limits::default() && earlier.iter().any(has_failed_there))
 }
 
 /// Returns whether a run may repeat the work of all nodes. If a retry got no node and its earlier
