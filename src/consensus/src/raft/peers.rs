@@ -239,7 +239,8 @@ impl View<'_> {
         }
     }
 
-    fn is_former(&self, vote: &Vote) -> bool {
+    /// Returns whether this node has accepted a later vote.
+    pub(super) fn is_former(&self, vote: &Vote) -> bool {
         self.vote.is_some_and(|known| vote.partial_cmp(&known) == Some(Ordering::Less))
     }
 

@@ -130,7 +130,16 @@ impl<M: Machine> Engine<M> {
         raft: Raft<M>,
     ) -> Result<(), Inadmissible> {
         // First of all, since openraft trusts its input: an impossible message can make it panic.
-        self.admit(peer, &message)?;
+        match self.admit(peer, &message) {
+            // The leader is not to blame, and its next probe shows what it has to send again.
+            Err(Inadmissible::ContradictsItself | Inadmissible::ContradictsCommitted)
+                if self.is_log_held_up() =>
+            {
+                self.on_dropped_request(peer, &message);
+                return Ok(());
+            }
+            verdict => verdict?,
+        }
         let refusal = self.refuse_pre_vote(peer, &message);
         if let Some(refusal) = refusal.or_else(|| self.refuse_in_doubt(&message)) {
             self.net.send_in(session, peer, refusal);
@@ -266,6 +275,20 @@ impl<M: Machine> Engine<M> {
         if must_run {
             self.run_until_idle();
         }
+    }
+
+    /// Returns whether openraft has run, and the log still lacks an entry that it has accepted. A
+    /// former leader writes nothing until its reads of the log have ended, so its log can still
+    /// show the entries that the new leader has replaced.
+    fn is_log_held_up(&self) -> bool {
+        let is_lacking = |id: LogId| match self.store.at(id.index) {
+            Known::Is(known) => known != id,
+            Known::Absent => true,
+            Known::Purged => false,
+        };
+        let view = self.view();
+        let agreed = self.agreed.filter(|(under, _)| !view.is_former(under));
+        !self.pending.is_dirty && agreed.is_some_and(|(_, upto)| is_lacking(upto))
     }
 
     pub(crate) fn admit(&self, peer: NodeId, message: &Message) -> Result<(), Inadmissible> {
