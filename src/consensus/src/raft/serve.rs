@@ -130,16 +130,7 @@ impl<M: Machine> Engine<M> {
         raft: Raft<M>,
     ) -> Result<(), Inadmissible> {
         // First of all, since openraft trusts its input: an impossible message can make it panic.
-        match self.admit(peer, &message) {
-            // The leader is not to blame, and its next probe shows what it has to send again.
-            Err(Inadmissible::ContradictsItself | Inadmissible::ContradictsCommitted)
-                if self.is_log_held_up() =>
-            {
-                self.on_dropped_request(peer, &message);
-                return Ok(());
-            }
-            verdict => verdict?,
-        }
+        let Some(message) = self.admitted(peer, message)? else { return Ok(()) };
         let refusal = self.refuse_pre_vote(peer, &message);
         if let Some(refusal) = refusal.or_else(|| self.refuse_in_doubt(&message)) {
             self.net.send_in(session, peer, refusal);
@@ -274,6 +265,19 @@ impl<M: Machine> Engine<M> {
         };
         if must_run {
             self.run_until_idle();
+        }
+    }
+
+    /// Checks a message. Returns `None` if the log is too far behind to judge it: it is dropped,
+    /// and the next probe shows the leader what it has to send again.
+    fn admitted(&self, peer: NodeId, message: Message) -> Result<Option<Message>, Inadmissible> {
+        match self.admit(peer, &message) {
+            Err(Inadmissible::ContradictsItself | Inadmissible::ContradictsCommitted)
+                if self.is_log_held_up() =>
+            {
+                Ok(None)
+            }
+            verdict => verdict.map(|()| Some(message)),
         }
     }
 
