@@ -218,6 +218,10 @@ impl Safety {
         seen.applied = status.applied;
         let is_committed = status.applied.is_none_or(|it| (it.0 as usize) < self.committed.len());
         assert!(is_committed, "state machine safety: applied, but not committed");
+        // The status lags while a vote is synced, and a membership is applied without an effect.
+        if let Some(applied) = engine.machine.applied() {
+            self.commit(position(applied), status.term);
+        }
     }
 
     fn check_new_leader<M: Machine>(&mut self, id: NodeId, engine: &Engine<M>) {
