@@ -359,9 +359,15 @@ impl Client {
         if status.is_success() {
             return Ok(text);
         }
-        let reason: String = text.trim().chars().take(REASON_LEN_MAX).collect();
-        Err(ExitError::Environment(format!("{asked} answered {status}: {reason}")))
+        Err(ExitError::Environment(format!("{asked} answered {status}: {}", reason_in(&text))))
     }
+}
+
+/// Returns the reason that a refusal of the API gives, or else the beginning of its text.
+fn reason_in(text: &str) -> String {
+    let body: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
+    let beginning = || text.trim().chars().take(REASON_LEN_MAX).collect();
+    body["error"].as_str().map_or_else(beginning, str::to_owned)
 }
 
 /// Returns the innermost cause of an error, which is the part that an operator can act on.
@@ -376,6 +382,15 @@ fn innermost(error: &dyn Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refusal_is_shown_without_its_json() {
+        assert_eq!(
+            reason_in(r#"{"error":"n1 is the \"only\" voter"}"#),
+            r#"n1 is the "only" voter"#
+        );
+        assert_eq!(reason_in("Bad Gateway\n"), "Bad Gateway");
+    }
 
     #[test]
     fn the_address_may_be_short() {
