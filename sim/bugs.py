@@ -114,6 +114,11 @@ def bugs_without_plans() -> list[Bug]:
         ),
         fuzzed(
             "availability",
+            "cluster/answers-awaited-for-another-change",
+            "In a program that used the library, the answers that were awaited for a promotion confirmed a later removal.",
+        ),
+        fuzzed(
+            "availability",
             "cluster/doubt-awaits-an-impossible-election",
             "After a crash while two voters became three, the cluster never had a leader again.",
         ),
@@ -121,6 +126,11 @@ def bugs_without_plans() -> list[Bug]:
             "availability",
             "cluster/former-leader-during-install",
             "A server that was installing a snapshot while the leader changed rejected correct messages.",
+        ),
+        fuzzed(
+            "availability",
+            "cluster/former-leader-waits-for-a-read",
+            "A former leader whose read from the disk hung rejected correct messages of the new leader.",
         ),
         fuzzed(
             "availability",
@@ -132,6 +142,11 @@ def bugs_without_plans() -> list[Bug]:
             "cluster/third-set-of-voters",
             "A leader that applied entries slowly ended an old change of voters during a later one. "
             "That undid the later change, or its followers rejected the entry.",
+        ),
+        fuzzed(
+            "availability",
+            "cluster/two-servers-displaced-by-copies",
+            "After copies of two servers had run, the originals took each other for dead for ever.",
         ),
         fuzzed(
             "availability",
