@@ -84,6 +84,8 @@ struct Queued {
     address: Option<String>,
     /// The end of the sender's log when that address last changed.
     readdressed_at: Option<LogIndex>,
+    /// The entries up to there that have been repeated since.
+    resent: BTreeSet<u64>,
 }
 
 impl Queued {
@@ -150,7 +152,14 @@ impl Queued {
     fn note_address(&mut self, address: &str, last: Option<LogIndex>) {
         if self.address.replace(address.to_owned()).is_some_and(|old| old != address) {
             self.readdressed_at = last;
+            self.resent.clear();
         }
+    }
+
+    /// Counts a repeat, and returns whether it is the first of an entry of the old stream.
+    fn is_for_new_address(&mut self, item: Item) -> bool {
+        let Item::Entry(index) = item else { return false };
+        Some(LogIndex(index)) <= self.readdressed_at && self.resent.insert(index)
     }
 
     fn has_entries(&self) -> bool {
@@ -208,7 +217,6 @@ impl WastedTraffic {
         {
             queued.note_address(&member.addr, status.last);
         }
-        let readdressed_at = queued.readdressed_at;
         let items: Vec<Sent> =
             messages(payload).iter().flat_map(|it| queued.items_of(term, it)).collect();
         match items.first() {
@@ -220,14 +228,13 @@ impl WastedTraffic {
         }
         sink.compared(CHECKER, 1);
         let provoked = &view.options.stress.rare;
+        let repeated = queued.push(*lane, items);
         let is_waste = |item: &Item| {
-            let may_be_of_old_stream =
-                matches!(item, Item::Entry(index) if Some(LogIndex(*index)) <= readdressed_at);
             item.provoked_by().is_none_or(|it| !provoked.contains(&it))
-                && !Exemption::EntriesForNewAddress.allows(may_be_of_old_stream)
+                && !Exemption::EntriesForNewAddress.allows(queued.is_for_new_address(*item))
                 && !Exemption::ShortResultRepeated.allows(matches!(item, Item::Result(_, _, true)))
         };
-        if let Some(item) = queued.push(*lane, items).into_iter().find(is_waste) {
+        if let Some(item) = repeated.into_iter().find(is_waste) {
             let (from, to) = (host_name(host), host_name(peer));
             let text = format!("{from} sends {item} to {to} again, though it is still on its way");
             sink.violated(CHECKER, &text);
@@ -284,6 +291,16 @@ mod tests {
         queued.pop(Lane::Control);
         queued.pop(Lane::Append);
         assert_eq!(queued.push(Lane::Append, entries(1, 2..4)), [Item::Entry(3)]);
+    }
+
+    #[test]
+    fn new_address_allows_one_repeat_of_each_earlier_entry() {
+        let mut queued = Queued::default();
+        queued.note_address("old", Some(LogIndex(2)));
+        assert!(!queued.is_for_new_address(Item::Entry(1)));
+        queued.note_address("new", Some(LogIndex(2)));
+        let allowed = [1, 2, 3, 1].map(|it| queued.is_for_new_address(Item::Entry(it)));
+        assert_eq!(allowed, [true, true, false, false]);
     }
 
     #[test]
