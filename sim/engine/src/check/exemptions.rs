@@ -161,11 +161,6 @@ exemptions! {
          ten seconds.",
     SuccessForgotten in "guides/rerun":
         "failed, but the history may have deleted a success for that time",
-    NodeOfRetry in "guides/rerun":
-        "If the history has deleted the attempts before a failed retry, the rerun uses the node of \
-         that retry.",
-    RepeatAllowed in "guides/rerun":
-        "finished, and its input changes, or another run for that time has done it",
     TimeForgotten in "guides/rerun":
         "Times without a record run, unless they",
     ParametersForgotten in "guides/rerun":

@@ -219,10 +219,7 @@ impl Reruns {
                 .allows(history != Limits::default() && earlier.iter().any(begins_anew))
         };
         let is_allowed = |done: &Execution| {
-            is_forgotten(done)
-                || (!nodes.is_empty() && is_on_node_of_retry(done, earlier, history))
-                || is_repeated_as_lost(state, execution, (done, earlier), history)
-                || is_repeated_for_unknown_node(state, execution, earlier, history)
+            is_forgotten(done) || is_repeated_as_lost(state, execution, (done, earlier), history)
         };
         if let Some(done) = earlier.iter().filter(has_done_it).find(|it| !is_allowed(it)) {
             return Some(format!("repeats the work that {} has done for {time}", done.id));
@@ -276,7 +273,8 @@ fn keeps_values(rerun: &Execution, regular: &Execution, earlier: &[Arc<Execution
 
 /// Returns whether a run may repeat `done`. If the history keeps only later runs for some nodes, it
 /// cannot tell what the other nodes have done, and `--lost` runs all work. It can also delete a
-/// rerun before the failure, and the first run of a child before a later one.
+/// rerun before the failure, the first run of a child before a later one, and the attempts before
+/// a failed retry, which then does not tell whose work it was.
 fn is_repeated_as_lost(
     state: &State,
     execution: &Execution,
@@ -295,37 +293,12 @@ fn is_repeated_as_lost(
     let was_lost = earlier.iter().any(|it| it.id == done.id && it.outcome == Outcome::Lost);
     let is_outlived = (done.is_rerun() || done.trigger == Trigger::Parent || was_lost)
         && earlier.iter().any(|it| it.outcome != Outcome::Succeeded);
-    let may_be_deleted = (is_whole && has_failed_later) || is_outlived;
+    let has_failed_retry = earlier.iter().any(|it| {
+        it.is_retry() && it.outcome != Outcome::Succeeded && it.course.workflow.is_none()
+    });
+    let may_be_deleted = (is_whole && (has_failed_later || has_failed_retry)) || is_outlived;
     Exemption::SuccessForgotten
         .allows(history != Limits::default() && has_consent && may_be_deleted)
-}
-
-/// Returns whether the node of `done` may run again for another one, as a failed retry has done.
-fn is_on_node_of_retry(done: &Execution, earlier: &[Arc<Execution>], history: Limits) -> bool {
-    let has_failed_there = |it: &Arc<Execution>| {
-        it.is_retry() && it.outcome != Outcome::Succeeded && it.node == done.node
-    };
-    Exemption::NodeOfRetry
-        .allows(history != Limits::default() && earlier.iter().any(has_failed_there))
-}
-
-/// Returns whether a run may repeat the work of all nodes. If a retry got no node and its earlier
-/// attempts are deleted, the history cannot tell whose work is missing. The whole run then needs
-/// `--lost`, and its finished nodes need `--allow-repeats`, which is recorded from level 12 on.
-fn is_repeated_for_unknown_node(
-    state: &State,
-    execution: &Execution,
-    earlier: &[Arc<Execution>],
-    history: Limits,
-) -> bool {
-    let request = execution.course.request.as_ref().filter(|_| state.level() >= Level(11));
-    let has_consent = request
-        .is_some_and(|it| !it.spares_lost && (it.allows_repeats || state.level() < Level(12)));
-    let is_whole = request.is_some_and(|it| it.nodes.is_empty());
-    let may_lack_node =
-        earlier.iter().any(|it| it.is_retry() && it.node.is_none() && it.course.workflow.is_none());
-    Exemption::RepeatAllowed
-        .allows(history != Limits::default() && has_consent && is_whole && may_lack_node)
 }
 
 fn wrong_progress(state: &State, id: ExecutionId, at_once: u32) -> Option<String> {

@@ -1,5 +1,6 @@
 //! The nodes, steps and values of the run that does the missing work of one time: [`Work`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::check::{Findings, Repetition, Start, lost_beside};
@@ -9,9 +10,10 @@ use crate::dispatch::repeats::{self, RepeatError, Version};
 use crate::dispatch::run_times::recorded_zone;
 use crate::dispatch::timing::local_text;
 use crate::id::{JobName, NodeName};
-use crate::model::execution::Outcome;
+use crate::model::execution::{Execution, Outcome};
 use crate::model::job::{Job, JobSpec};
 use crate::model::node_tags::node_count;
+use crate::model::options::RetryOn;
 use crate::model::rerun::PlannedRun;
 use crate::model::run_details::RunRequest;
 use crate::model::workflow_run::{RepeatFrom, StepStatus, WorkflowRun};
@@ -221,7 +223,10 @@ impl Work {
     }
 
     fn add_nodes(&mut self, state: &State, job: &Job, time: &TimeRecords, terms: &Terms) {
-        let (missing, keeps) = (time.account.missing(), time.account.has_work_to_keep());
+        let (mut missing, keeps) = (time.account.missing(), time.account.has_work_to_keep());
+        if lacks_first_node(job, time, &missing) {
+            missing = vec![Missing { node: None, is_lost: true }];
+        }
         let is_selected = |it: &Missing| {
             terms.nodes.is_empty() || it.node.as_ref().is_some_and(|it| terms.nodes.contains(it))
         };
@@ -301,4 +306,21 @@ impl Work {
         run.round = self.rest.round.map(|it| (it.record, it.round));
         run
     }
+}
+
+/// Returns whether the `missing` work may be that of other nodes: the history has deleted the
+/// attempt before a retry, and nothing shows that both had the same node.
+fn lacks_first_node(job: &Job, time: &TimeRecords, missing: &[Missing]) -> bool {
+    let kept = BTreeSet::from_iter(time.records.iter().map(|it| it.id));
+    let nodes = BTreeSet::from_iter(missing.iter().flat_map(|it| &it.node));
+    let has_stayed = |retry: &Execution| {
+        retry.revision == job.revision
+            && job.spec.rules().retry.on == RetryOn::Same
+            && retry.course.prefers.is_none()
+            && retry.course.recovery.is_none()
+    };
+    let retries = time.records.iter().filter(|it| it.is_retry() && time.account.counts(it));
+    retries
+        .filter(|it| !has_stayed(it) && it.course.after.is_some_and(|id| !kept.contains(&id)))
+        .any(|it| it.node.as_ref().map_or(!nodes.is_empty(), |node| nodes.contains(&node.name)))
 }

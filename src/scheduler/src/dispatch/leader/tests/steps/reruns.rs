@@ -403,6 +403,24 @@ fn run_of_which_only_a_retry_without_a_node_remains_needs_consent() {
 }
 
 #[test]
+fn retry_without_its_first_attempt_names_the_node_only_if_it_has_stayed() {
+    let whole = "Lost job: whole run";
+    for (on, expected) in [("same", "job: on c"), ("other", whole), ("any", whole)] {
+        let job =
+            json!({ "schedule": "0 13 * * *", "retries": 1, "retry_delay": "1m", "retry_on": on });
+        let mut cluster = night(&[job]);
+        let limits = Limits { rows_per_job: 1, ..Limits::default() };
+        cluster.store = Store::open(MemoryBackend::new(), limits).unwrap();
+        cluster.end_on("a", Outcome::Succeeded);
+        cluster.end_on("b", Outcome::Succeeded);
+        cluster.end_on("c", Outcome::Failed);
+        cluster.pass(MINUTE * 2);
+        cluster.fail("job");
+        assert_eq!(shown(&cluster.missing(|_| ())), [expected], "{on}");
+    }
+}
+
+#[test]
 fn failed_retry_on_another_node_does_not_repeat_the_work_of_that_one() {
     let mut cluster =
         night(&[json!({ "schedule": "0 13 * * *", "retries": 1, "retry_on": "other" })]);
