@@ -228,3 +228,21 @@ fn retry_names_its_run_after_the_history_has_deleted_the_first_attempt() {
     says(&cluster, 0, &format!("rerun {last} --job job --lost --wait 1m"), "");
     assert_eq!(lines(&cluster.path("done")).len(), 1);
 }
+
+#[test]
+fn rerun_of_a_manual_run_continues_its_earlier_reruns() {
+    let cluster = Cluster::start_with(1, 0, &[]);
+    let config = work(&cluster, "job", "test -e fixed");
+    let job = json!({ "name": "job", "schedule": "0 0 1 1 *", "executor": "shell",
+                      "executor_config": config });
+    cluster.put_job(0, &job);
+    run(&cluster, 0, "job run job --wait 1m");
+    let all = cluster.get(0, "/v1/jobs/job/executions").unwrap().json();
+    let rerun = format!("rerun {} --job job --wait 1m", all[0]["id"].as_str().unwrap());
+    assert!(!run(&cluster, 0, &rerun).0);
+    fs::write(cluster.path("fixed"), "").unwrap();
+    says(&cluster, 0, &rerun, "");
+    let (is_good, said) = run(&cluster, 0, &rerun);
+    assert!(!is_good && said.contains("its work is done"), "{said}");
+    assert_eq!(lines(&cluster.path("done")).len(), 1);
+}

@@ -140,6 +140,34 @@ async fn read_pages(asked: &ApiCall, mut past: Past) -> Result<Past, ApiError> {
     Ok(past)
 }
 
+/// Returns the id of the request that reruns `run`. A run for the moment of its request has no
+/// scheduled time, so only this id connects it with its rerun.
+fn rerun_request(run: ExecutionId) -> String {
+    format!("rerun of run {run}")
+}
+
+/// Returns the last of the reruns that have followed a run without a scheduled time, or that run.
+fn last_rerun(asked: &ApiCall, (state, job): (&State, &Job), run: ExecutionId) -> ExecutionId {
+    let next = |run: &ExecutionId| {
+        state.run_of_request(job, &rerun_request(*run), asked.begun).filter(|it| it > run)
+    };
+    std::iter::successors(Some(run), next).last().unwrap_or(run)
+}
+
+/// Lets a run do the `work` that the run of an `earlier` execution has left.
+pub(crate) fn continue_run(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    (earlier, work): (&Execution, Work),
+    options: &mut RunOptions,
+) {
+    let is_unconnected = options.time.is_empty() && options.id.is_empty();
+    if is_unconnected && work.rest.round.is_none() && state.level() >= Level::MISSING_WORK {
+        options.id = rerun_request(last_rerun(asked, (state, job), earlier.group));
+    }
+    narrow(state, options, work);
+}
+
 /// Returns the work that the run of `execution` has left, if all of it can run.
 pub(crate) async fn of_run(
     asked: &ApiCall,
@@ -147,9 +175,13 @@ pub(crate) async fn of_run(
     execution: &Arc<Execution>,
     terms: &Terms,
 ) -> Result<Work, ApiError> {
+    let execution = match last_rerun(asked, (state, job), execution.group) {
+        last if last == execution.group => Arc::clone(execution),
+        last => super::run_records::record(asked, &job.spec.name, &last.to_string()).await?,
+    };
     let work = read_time(asked, state, job, execution.time())
         .await?
-        .of_run(execution, terms)?
+        .of_run(&execution, terms)?
         .complete()?;
     if !work.rest.request.nodes.is_empty() && state.level() < Level::RERUNS {
         let text = "a run on the failed nodes needs version 0.6.0 on all servers";

@@ -139,7 +139,7 @@ impl Given {
             Some(earlier) if asked.params.flag("failed_nodes") => {
                 let terms = missing_work::terms_of(asked);
                 let work = missing_work::of_run(asked, (state, job), earlier, &terms).await?;
-                missing_work::narrow(state, &mut options, work);
+                missing_work::continue_run(asked, (state, job), (earlier, work), &mut options);
             }
             _ if !options.time.is_empty() => {
                 let is_whole = earlier.is_some() || asked.params.flag("whole");
@@ -165,7 +165,7 @@ pub(crate) fn for_rest(
     let mut options = RunOptions::default();
     options.settings.clone_from(&earlier.course.with);
     keep_values(&mut options, earlier, (state, job), asked);
-    missing_work::narrow(state, &mut options, work);
+    missing_work::continue_run(asked, (state, job), (earlier, work), &mut options);
     options
 }
 

@@ -97,7 +97,13 @@ impl State {
     /// Returns whether a request with this id has created a run of the job.
     #[doc(hidden)]
     pub fn knows_request(&self, job: &Job, id: &str, now: Wall) -> bool {
-        self.writes.request_ids().run_for(job, id, now).is_some()
+        self.run_of_request(job, id, now).is_some()
+    }
+
+    /// Returns the run of the job that a request with this id has created.
+    #[doc(hidden)]
+    pub fn run_of_request(&self, job: &Job, id: &str, now: Wall) -> Option<ExecutionId> {
+        self.writes.request_ids().run_for(job, id, now)
     }
 
     /// Returns the last backfill of each job that has had one, sorted by the names of the jobs.
