@@ -286,7 +286,11 @@ pub fn meant_by(state: &State, job: &Job, text: &str, now: Wall) -> Result<Wall,
         let first = firsts.first().map_or("", |name| name.as_str());
         return Err(format!("the job gets its time from its parents: run {first} for that time"));
     }
-    let (from, to) = period(text, &time_zone_of(state, &job.spec), now)?;
+    time_in(state, job, text, period(text, &time_zone_of(state, &job.spec), now)?)
+}
+
+/// As [`meant_by`], for the period that the text means.
+fn time_in(state: &State, job: &Job, text: &str, (from, to): (Wall, Wall)) -> Result<Wall, String> {
     let mut schedules = Schedules::default();
     let mut after = |at: Wall| schedules.unbounded(state, job).and_then(|next| next(at));
     let to = to.max(last_meant(from));
@@ -320,13 +324,20 @@ fn meant_for_child(state: &State, job: &Job, text: &str, now: Wall) -> Result<Wa
     });
     let is_known = |root: &&Job| !root.spec.is_child() && team(root) == team(job);
     let roots = roots.iter().map(|it| state.job(it).map(|it| &**it).filter(is_known));
+    let (from, to) = period(text, &time_zone_of(state, &job.spec), now)?;
     let Some(roots) = roots.collect::<Option<Vec<&Job>>>() else {
         // The schedule of another team is hidden, so the time is taken as it is.
-        let (from, to) = period(text, &time_zone_of(state, &job.spec), now)?;
         let why = "the job has no schedule: name the exact time, as the report shows it";
         return if from == to { Ok(from) } else { Err(why.to_owned()) };
     };
-    let found = Vec::from_iter(roots.into_iter().map(|root| meant_by(state, root, text, now)));
+    // A day is the date that the child gets, which is that of its own time zone.
+    let found = Vec::from_iter(roots.into_iter().map(|root| {
+        if from == to {
+            meant_by(state, root, text, now)
+        } else {
+            time_in(state, root, text, (from, to))
+        }
+    }));
     match found.iter().flatten().min().zip(found.iter().flatten().max()) {
         Some((first, last)) if first == last => Ok(*first),
         Some((first, last)) => Err(format!(

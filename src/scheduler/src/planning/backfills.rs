@@ -143,19 +143,23 @@ impl Past {
         let earlier =
             |time| if is_own(time) { Earlier::Active } else { Earlier::of(&accounts.at(time)) };
         let times = times.take_while(|time| *time <= options.to).take(TIMES_MAX + 1);
-        let times = times.map(|time| if is_own(time) { time } else { former.recorded(time) });
+        let is_left = |time: Wall| {
+            let reached = begun.and_then(|it| it.reached);
+            reached.is_none_or(|it| if options.is_newest_first { time < it } else { time > it })
+        };
+        let times = Vec::from_iter(times);
+        times.iter().filter(|it| is_left(**it)).try_for_each(|it| former.check_free(self, *it))?;
+        let times =
+            times.into_iter().map(|time| if is_own(time) { time } else { former.recorded(time) });
         let failed = former.failed.iter().filter(|it| (options.from..=options.to).contains(it));
         let times = times.chain(failed.copied());
         let mut all: Vec<(Wall, Earlier)> = times.map(|time| (time, earlier(time))).collect();
         all.sort_unstable();
+        all.dedup();
         if all.len() > TIMES_MAX {
             return Err(format!("the period has more than {TIMES_MAX} scheduled times: split it"));
         }
-        if let Some(reached) = begun.and_then(|it| it.reached) {
-            all.retain(
-                |(time, _)| if options.is_newest_first { *time < reached } else { *time > reached },
-            );
-        }
+        all.retain(|(time, _)| is_left(*time));
         let mut times =
             Vec::from_iter(all.iter().filter(|it| it.1.runs(options.redo)).map(|it| it.0));
         if options.is_newest_first {

@@ -64,8 +64,9 @@ impl Past {
             false => *day == zone.local(from).date_naive(),
         };
         let accounts = self.accounts(Values::new());
+        let recorded = self.recorded_times(&accounts);
         let mut meant = Vec::from_iter(
-            self.recorded_times(&accounts).into_iter().filter(is_meant).map(|it| it.0),
+            recorded.iter().map(|(time, day)| (*time, *day)).filter(is_meant).map(|it| it.0),
         );
         // A job without a schedule has the times of its callers. Of several, the undone ones count.
         if meant.is_empty() && self.has_times_of_callers() {
@@ -92,6 +93,11 @@ impl Past {
             )),
             _ => {
                 let time = run_times::meant_by(state, job, text, now)?;
+                let other_day =
+                    recorded.get(&time).filter(|it| **it != zone.local(time).date_naive());
+                if let Some(day) = other_day.filter(|_| from != to) {
+                    return Err(self.taken_by(time, *day));
+                }
                 Ok(if time <= job.cursor {
                     FormerTimes::of(self, &accounts).recorded(time)
                 } else {
@@ -99,6 +105,15 @@ impl Past {
                 })
             }
         }
+    }
+
+    /// Returns why the day of a time cannot run, if the run of another `day` has had that time.
+    fn taken_by(&self, time: Wall, day: NaiveDate) -> String {
+        let shown = local_text(&self.state, &self.job.spec, time);
+        format!(
+            "the time {shown} has had the date {day} in an earlier time zone: to run its present \
+             day too, move the schedule by a minute"
+        )
     }
 
     /// Returns whether the job gets its times neither from a schedule nor from its parents.
@@ -216,11 +231,13 @@ fn times_in(state: &State, job: &Job, (from, to): (Wall, Wall), most: usize) -> 
     all.take_while(|time| *time <= to).take(most).collect()
 }
 
-/// The recorded times of a job that its present schedule does not have.
+/// The recorded times of a job that its present schedule does not have, or has on another day.
 #[derive(Debug, Default)]
 pub(crate) struct FormerTimes {
     /// The present times whose days had one other time, each with that time.
     moved: BTreeMap<Wall, Wall>,
+    /// The present times whose days have no record, but which another day has had, each with that.
+    taken: BTreeMap<Wall, NaiveDate>,
     /// The other former times with an effect, each with the period that it may have covered.
     unmatched: BTreeMap<Wall, (Wall, Wall)>,
     /// As `unmatched`, for the former times that a lost cluster may have run.
@@ -242,12 +259,24 @@ impl FormerTimes {
         let with_effect =
             accounts.runs.iter().filter(|it| it.records.iter().any(|it| may_have_effect(it)));
         let with_effect = BTreeSet::from_iter(with_effect.map(|it| it.records[0].time()));
-        for (&time, day) in recorded.iter().filter(|(time, _)| next(**time - TICK) != Some(**time))
-        {
-            let (from, to) = period(&day.to_string(), &zone, time).unwrap_or((time, time));
-            let present =
-                next(from - TICK).filter(|it| *it <= to && next(*it).is_none_or(|it| it > to));
-            match present.filter(|it| counts[day] == 1 && !recorded.contains_key(it)) {
+        let period_of =
+            |day: NaiveDate, time| period(&day.to_string(), &zone, time).unwrap_or((time, time));
+        let only_time = |(from, to): (Wall, Wall)| {
+            next(from - TICK).filter(|it| *it <= to && next(*it).is_none_or(|it| it > to))
+        };
+        for (&time, day) in &recorded {
+            let (is_present, own_day) =
+                (next(time - TICK) == Some(time), zone.local(time).date_naive());
+            // A new time zone can keep a time, and move it to another day.
+            if is_present && (own_day == *day || only_time(period_of(own_day, time)).is_none()) {
+                continue;
+            }
+            let (from, to) = period_of(*day, time);
+            let present = only_time((from, to));
+            if is_present && present.is_some() && !counts.contains_key(&own_day) {
+                it.taken.insert(time, *day);
+            }
+            match present.filter(|it| counts[day] == 1 && recorded.get(it) != Some(day)) {
                 Some(present) => drop(it.moved.insert(present, time)),
                 None => {
                     let records = accounts.with_records(time, &Values::new());
@@ -255,6 +284,9 @@ impl FormerTimes {
                     it.failed.extend(
                         (account.has_failure() && !account.verdict().is_success()).then_some(time),
                     );
+                    if is_present {
+                        continue;
+                    }
                     let later = next(time).map_or(to, |it| it.max(to)).min(job.cursor);
                     it.unmatched
                         .extend(with_effect.contains(&time).then_some((time, (from, later))));
@@ -272,6 +304,14 @@ impl FormerTimes {
     /// Returns the recorded time that stands for a time of the present schedule.
     pub(crate) fn recorded(&self, time: Wall) -> Wall {
         self.moved.get(&time).copied().unwrap_or(time)
+    }
+
+    /// Checks that the day of a time of the present schedule can have a run of its own.
+    ///
+    /// # Errors
+    /// If the run of another day has had that time.
+    pub(crate) fn check_free(&self, past: &Past, time: Wall) -> Result<(), String> {
+        self.taken.get(&time).map_or(Ok(()), |day| Err(past.taken_by(time, *day)))
     }
 
     /// Returns whether a lost cluster may have done the work of a time under a former one.

@@ -6,6 +6,8 @@ use super::missing_work::NIGHT;
 use super::reruns::{HOUR, child, daily, night};
 use super::*;
 use crate::dispatch::missing_work::{Past, Terms};
+use crate::dispatch::run_times::period;
+use crate::dispatch::timing::time_zone_of;
 use crate::model::backfill::{BackfillOptions, Redo};
 use crate::verdict::Verdict;
 
@@ -179,6 +181,44 @@ fn day_of_a_job_that_was_never_due_keeps_its_date_in_a_new_zone() {
         assert_eq!(cluster.variable("job", "DATE"), DAYS[1], "{is_whole}");
         assert_eq!(cluster.row(cluster.order("job").0.execution).time(), at(DAYS[1], 23));
     }
+}
+
+#[test]
+fn days_keep_their_work_when_a_new_zone_moves_their_times_over_midnight() {
+    let (east, west) = (scheduled("0 2 * * *", "UTC"), scheduled("0 21 * * *", "America/New_York"));
+    let (before, after) = ("2026-11-30", "2026-12-04");
+    for (old, new, taken, free) in [(&east, &west, before, after), (&west, &east, after, before)] {
+        let mut cluster = Cluster::new(old.clone());
+        for (day, outcome) in DAYS.into_iter().zip([Outcome::Failed, Outcome::Succeeded].repeat(2))
+        {
+            cluster.repair("backfill", at(day, 0), false).unwrap();
+            cluster.finish(|_| outcome);
+        }
+        cluster.pass(MINUTE);
+        cluster.put(new.clone());
+        for (day, runs) in [(DAYS[0], 1), (DAYS[1], 0), (DAYS[2], 1), (free, 1)] {
+            cluster.repair("backfill", at(day, 0), false);
+            assert!(runs == 0 || cluster.variable("job", "DATE") == day, "{day}");
+            assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), runs, "{day}");
+        }
+        let (state, job, now) = (&cluster.bench.state, &cluster.job(), cluster.bench.now.wall);
+        let (from, to) = period(taken, &time_zone_of(state, &job.spec), now).unwrap();
+        let options = changed!(BackfillOptions::default(), from = from, to = to);
+        let backfill = cluster.read(Past::new(state, job, (from, to))).backfill(options, None, now);
+        let past = cluster.read(Past::for_text(state, job, taken, now).unwrap());
+        for refusal in [backfill.unwrap_err(), past.meant_by(taken, now).unwrap_err()] {
+            assert!(refusal.contains("in an earlier time zone"), "{refusal}");
+        }
+    }
+}
+
+#[test]
+fn day_without_a_record_is_that_of_the_child_and_not_of_its_parent() {
+    let root = with(scheduled("0 23 * * *", "America/New_York"), "name", json!("root"));
+    let mut cluster = Cluster::new(scheduled("@manually", "UTC"));
+    cluster.put(root);
+    cluster.put(follower("UTC"));
+    assert_eq!(cluster.meant(DAYS[1]).1, at(DAYS[1], 4));
 }
 
 #[test]
