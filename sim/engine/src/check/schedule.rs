@@ -162,11 +162,13 @@ impl Schedule {
             if at > end {
                 return Next::Never;
             }
-            // A day begins at a full quarter of an hour in the job's time zone.
-            let mut quarter = at.as_secs() + QUARTER
-                - (at.as_secs() + self.zone.offset(at.as_secs())).rem_euclid(QUARTER);
+            // A day begins at a full quarter of an hour in the job's time zone, whose offset new
+            // rules can change by less than that.
+            let quarter_after =
+                |secs: i64| secs + QUARTER - (secs + self.zone.offset(secs)).rem_euclid(QUARTER);
+            let mut quarter = quarter_after(at.as_secs());
             while self.rests_at(Wall::from_secs(quarter)) && quarter <= end.as_secs() {
-                quarter += QUARTER;
+                quarter = quarter_after(quarter);
             }
             next = self.next_on_any_day(Wall::from_secs(quarter) - TICK, anchor);
         }

@@ -75,10 +75,11 @@ pub(super) fn wrong_report(
         };
         let is_in_gap = has_gap && is_restored && may_be_edited(state.job(job)?);
         // A clock that is set back moves the anchor of an interval, and its waiting times with it.
-        // The record of those times can then cover the earlier ones.
+        // The record of those times can then cover the earlier ones. If that has happened before
+        // the loss, the report has to show a gap.
         let is_moved = !is_restored
             && old.spec.schedule.contains("@every")
-            && state.job(job).is_some_and(|it| it.anchor < old.anchor);
+            && (has_gap || state.job(job).is_some_and(|it| it.anchor < old.anchor));
         let is_excused = is_in_gap || Exemption::IntervalSetBack.allows(is_moved);
         return (!is_excused).then(|| format!("the report does not list {time} of {job}"));
     };
