@@ -286,17 +286,22 @@ pub fn meant_by(state: &State, job: &Job, text: &str, now: Wall) -> Result<Wall,
         let first = firsts.first().map_or("", |name| name.as_str());
         return Err(format!("the job gets its time from its parents: run {first} for that time"));
     }
-    time_in(state, job, text, period(text, &time_zone_of(state, &job.spec), now)?)
+    time_in(state, (job, job), text, period(text, &time_zone_of(state, &job.spec), now)?)
 }
 
-/// As [`meant_by`], for the period that the text means.
-fn time_in(state: &State, job: &Job, text: &str, (from, to): (Wall, Wall)) -> Result<Wall, String> {
+/// As [`meant_by`], for the period that the text means. The `named` job has the times of `job`.
+fn time_in(
+    state: &State,
+    (job, named): (&Job, &Job),
+    text: &str,
+    (from, to): (Wall, Wall),
+) -> Result<Wall, String> {
     let mut schedules = Schedules::default();
     let mut after = |at: Wall| schedules.unbounded(state, job).and_then(|next| next(at));
     let to = to.max(last_meant(from));
     let first = after(from - TICK);
     let second = first.and_then(&mut after);
-    let shown = |time| local_text(state, &job.spec, time);
+    let shown = |time| local_text(state, &named.spec, time);
     match (first.filter(|first| *first <= to), second.filter(|second| *second <= to)) {
         (Some(only), None) => Ok(only),
         (Some(first), Some(second)) => Err(format!(
@@ -330,13 +335,10 @@ fn meant_for_child(state: &State, job: &Job, text: &str, now: Wall) -> Result<Wa
         let why = "the job has no schedule: name the exact time, as the report shows it";
         return if from == to { Ok(from) } else { Err(why.to_owned()) };
     };
-    // A day is the date that the child gets, which is that of its own time zone.
+    // A day is the date that the child gets. A time may also be written as the root job has it.
     let found = Vec::from_iter(roots.into_iter().map(|root| {
-        if from == to {
-            meant_by(state, root, text, now)
-        } else {
-            time_in(state, root, text, (from, to))
-        }
+        let of_root = || meant_by(state, root, text, now).ok().filter(|_| from == to);
+        time_in(state, (root, job), text, (from, to)).or_else(|why| of_root().ok_or(why))
     }));
     match found.iter().flatten().min().zip(found.iter().flatten().max()) {
         Some((first, last)) if first == last => Ok(*first),

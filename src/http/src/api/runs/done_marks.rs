@@ -15,7 +15,7 @@ use cronclave_jobs::model::options::RunOn;
 use cronclave_jobs::model::options::steps::Step;
 use cronclave_schedule::id::JobName;
 use cronclave_scheduler::dispatch::missing_work::Terms;
-use cronclave_scheduler::dispatch::run_times::period;
+use cronclave_scheduler::dispatch::run_times::{meant_by, period};
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::planning::reruns::Selection;
 use cronclave_scheduler::planning::reruns::marks::{Decision, NOTE_LEN_MAX};
@@ -96,7 +96,11 @@ pub(crate) async fn time(
         let period = period(&body.time, &time_zone_of(&view.state, &job.spec), asked.begun);
         let period = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
         // A night keeps its date after a change of the time zone, also one of a lost backfill.
-        let meant = missing_work::read_meant(&asked, (&view.state, job), &body.time).await?.ok();
+        let meant = missing_work::read_meant(&asked, (&view.state, job), &body.time).await?;
+        // If the schedule has one time on that day, only the history tells why it is not meant.
+        let is_scheduled = meant_by(&view.state, job, &body.time, asked.begun).is_ok();
+        let (obstacle, meant) =
+            (meant.as_ref().err().filter(|_| is_scheduled).cloned(), meant.ok());
         let recorded = meant.as_ref().filter(|(past, time)| {
             past.has_record(*time) || !(job.spec.is_child() || (period.0..=period.1).contains(time))
         });
@@ -113,7 +117,7 @@ pub(crate) async fn time(
             let unlisted = |why| {
                 meant
                     .and_then(|(past, time)| decision.clone().about_doubt(&past, time))
-                    .unwrap_or(Err(why))
+                    .unwrap_or(Err(obstacle.unwrap_or(why)))
             };
             planner.mark(&job, decision.clone()).or_else(unlisted)
         })

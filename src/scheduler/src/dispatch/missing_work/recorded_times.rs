@@ -110,10 +110,11 @@ impl Past {
     /// Returns why the day of a time cannot run, if the run of another `day` has had that time.
     fn taken_by(&self, time: Wall, day: NaiveDate) -> String {
         let shown = local_text(&self.state, &self.job.spec, time);
-        format!(
-            "the time {shown} has had the date {day} in an earlier time zone: to run its present \
-             day too, move the schedule by a minute"
-        )
+        let advice = match self.job.spec.is_child() {
+            true => "name that day",
+            false => "to run its present day too, move the schedule by a minute",
+        };
+        format!("the time {shown} has had the date {day} in an earlier time zone: {advice}")
     }
 
     /// Returns whether the job gets its times neither from a schedule nor from its parents.

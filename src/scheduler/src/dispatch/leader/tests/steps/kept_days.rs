@@ -218,7 +218,9 @@ fn day_without_a_record_is_that_of_the_child_and_not_of_its_parent() {
     let mut cluster = Cluster::new(scheduled("@manually", "UTC"));
     cluster.put(root);
     cluster.put(follower("UTC"));
-    assert_eq!(cluster.meant(DAYS[1]).1, at(DAYS[1], 4));
+    for text in [DAYS[1], "2026-12-02 04:00", "2026-12-01 23:00"] {
+        assert_eq!(cluster.meant(text).1, at(DAYS[1], 4), "{text}");
+    }
 }
 
 #[test]
