@@ -161,6 +161,8 @@ exemptions! {
          ten seconds.",
     SuccessForgotten in "guides/rerun":
         "failed, but the history may have deleted a success for that time",
+    StepsLost in "guides/rerun":
+        "or after a job has got or lost its steps.",
     TimeForgotten in "guides/rerun":
         "Times without a record run, unless they",
     ParametersForgotten in "guides/rerun":

@@ -219,7 +219,9 @@ impl Reruns {
                 .allows(history != Limits::default() && earlier.iter().any(begins_anew))
         };
         let is_allowed = |done: &Execution| {
-            is_forgotten(done) || is_repeated_as_lost(state, execution, (done, earlier), history)
+            is_forgotten(done)
+                || is_repeated_as_lost(state, execution, (done, earlier), history)
+                || is_repeated_after_steps(state, execution, (done, earlier))
         };
         if let Some(done) = earlier.iter().filter(has_done_it).find(|it| !is_allowed(it)) {
             return Some(format!("repeats the work that {} has done for {time}", done.id));
@@ -299,6 +301,20 @@ fn is_repeated_as_lost(
     let may_be_deleted = (is_whole && (has_failed_later || has_failed_retry)) || is_outlived;
     Exemption::SuccessForgotten
         .allows(history != Limits::default() && has_consent && may_be_deleted)
+}
+
+/// Returns whether a run may repeat `done` because a later run for its time had steps, which the
+/// job has lost again. That needs `--allow-repeats`, which is recorded from level 12 on.
+fn is_repeated_after_steps(
+    state: &State,
+    execution: &Execution,
+    (done, earlier): (&Execution, &[Arc<Execution>]),
+) -> bool {
+    let request = execution.course.request.as_ref();
+    let has_consent = request.is_some_and(|it| it.allows_repeats);
+    let had_steps = earlier.iter().any(|it| it.id > done.id && it.course.workflow.is_some());
+    let has_steps = state.job(&execution.job).is_some_and(|it| it.spec.is_workflow());
+    Exemption::StepsLost.allows(has_consent && had_steps && !has_steps)
 }
 
 fn wrong_progress(state: &State, id: ExecutionId, at_once: u32) -> Option<String> {
