@@ -90,7 +90,7 @@ pub(crate) struct RepeatArgs {
     /// Rerun all steps
     #[arg(long, conflicts_with = "from")]
     all: bool,
-    /// The definition to use if the job has changed: its current one, or that of the run's last round
+    /// The definition to use if the job has changed: the current one, or that of the last round
     #[arg(long = "version", value_name = "VERSION", value_parser = ["current", "original"])]
     definition: Option<String>,
     #[command(flatten)]
