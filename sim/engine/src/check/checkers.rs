@@ -327,6 +327,11 @@ impl Checkers {
         self.commits.watermark()
     }
 
+    /// Returns whether the plan has a fault that can put the cluster's clock ahead.
+    pub(crate) fn may_have_wrong_clock(&self) -> bool {
+        self.setup.early_max_with_wrong_clocks > self.setup.early_max
+    }
+
     /// Replaces the setup, because a fault was added to the plan during the run.
     pub(crate) fn set_setup(&mut self, setup: Setup) {
         self.setup = setup;

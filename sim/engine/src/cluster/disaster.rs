@@ -289,7 +289,8 @@ impl Sim {
                 last.and_then(|it| it.job(name)).is_some_and(|it| it.created == job.created);
             let has_started = (is_kept && !job.spec.is_workflow())
                 .then(|| disaster.due.contains(&(name.clone(), *time)));
-            reports::wrong_report((&state, store), (job, *time), has_started, disaster.is_restored)
+            let causes = (disaster.is_restored, self.checkers.may_have_wrong_clock());
+            reports::wrong_report((&state, store), (job, *time), has_started, causes)
                 .map_or(Ok(()), Err)?;
         }
         let runs = data.open().filter(|it| it.id == it.run());

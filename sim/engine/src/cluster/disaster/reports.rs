@@ -53,7 +53,7 @@ pub(super) fn wrong_report(
     (state, store): (&State, &Store),
     (old, time): (&Job, Wall),
     has_started: Option<bool>,
-    is_restored: bool,
+    (is_restored, may_have_wrong_clock): (bool, bool),
 ) -> Option<String> {
     let job = &old.spec.name;
     let mut options = Options::new(time, time, Zone::UTC, Role::whole(Rank::Viewer));
@@ -77,9 +77,10 @@ pub(super) fn wrong_report(
         // A clock that is set back moves the anchor of an interval, and its waiting times with it.
         // The record of those times can then cover the earlier ones. If that has happened before
         // the loss, the report has to show a gap.
+        let was_set_back = has_gap && may_have_wrong_clock;
         let is_moved = !is_restored
             && old.spec.schedule.contains("@every")
-            && (has_gap || state.job(job).is_some_and(|it| it.anchor < old.anchor));
+            && (was_set_back || state.job(job).is_some_and(|it| it.anchor < old.anchor));
         let is_excused = is_in_gap || Exemption::IntervalSetBack.allows(is_moved);
         return (!is_excused).then(|| format!("the report does not list {time} of {job}"));
     };
