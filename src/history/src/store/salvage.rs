@@ -33,6 +33,14 @@ struct Source<'a> {
     wanted: Option<Gap>,
 }
 
+impl Drop for Source<'_> {
+    fn drop(&mut self) {
+        // A database that is closed reads pages of its own, and can panic on their damage too.
+        let opened = self.opened.take();
+        let _ = catch_unwind(AssertUnwindSafe(|| drop(opened)));
+    }
+}
+
 impl Source<'_> {
     fn read<T>(&mut self, read: impl FnOnce(&View) -> Result<T, HistoryError>) -> Option<T> {
         // The database panics on damage that no checksum of a page has caught.

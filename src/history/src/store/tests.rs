@@ -6,6 +6,7 @@ mod merge;
 mod model;
 mod pages;
 mod retention;
+mod salvage;
 mod transfer;
 
 use std::sync::Arc;
