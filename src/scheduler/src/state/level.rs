@@ -333,6 +333,10 @@ impl Level {
     /// The first level at which a run with a marked step counts only with the regular parameters.
     pub(crate) const MARKED_STEPS: Self = Self(12);
 
+    /// The first level at which a time in a pause is skipped even if its claim plans a run, and
+    /// reaches the log after the end of that pause.
+    pub(super) const SHORT_PAUSES: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

@@ -67,6 +67,7 @@ impl Model {
                 self.begun_on(context, job, targets)
             }
             Plan::Asked(asked) => self.begun_on(context, job, &asked.targets),
+            Plan::Run(_) if self.is_skipped_for_pause(context, claim) => (Outcome::Skipped, PAUSED),
             Plan::Run(targets) => match self.judge(context, job) {
                 StartDecision::Skipped(FORBIDDEN)
                     if claim.trigger == Trigger::Schedule
@@ -82,6 +83,15 @@ impl Model {
                 }
             },
         }
+    }
+
+    /// Returns whether a scheduled time lies in a pause, and has a record that says so. The checker
+    /// `pauses` reports such a time that runs.
+    fn is_skipped_for_pause(&self, context: &EntryContext<'_>, claim: &Claim) -> bool {
+        let record = self.actual.records.get(&context.next_id());
+        claim.trigger == Trigger::Schedule
+            && record.is_some_and(|it| it.outcome == Outcome::Skipped && it.reason.contains(PAUSED))
+            && self.rules.were_in_pause(&self.jobs[&claim.job].spec, claim.due, claim.due)
     }
 
     fn begun_on(

@@ -201,7 +201,7 @@ impl State {
                     rerun_for.or_else(|| self.time_of_manual_child(turn, &job, claim.trigger));
                 // Admission is decided here and not by the leader, because earlier entries and
                 // claims may have started other runs since it chose the nodes.
-                let admission = self.admit_in_order(turn, &job, claim.trigger, time);
+                let admission = self.admit_in_order(turn, &job, claim, time);
                 // A rerun with `depends_on_past` always waits: the previous result is in the
                 // history, which only the leader reads, before it places the run.
                 let waits = (admission != Admission::Start && !targets.is_empty())
@@ -236,17 +236,25 @@ impl State {
         Ok(rows)
     }
 
-    /// As [`Self::admit_run`], but a scheduled time that later ones depend on waits for other runs.
+    /// As [`Self::admit_run`], but a scheduled time that later ones depend on waits for other runs,
+    /// and one in a pause is skipped.
     fn admit_in_order(
         &mut self,
         turn: &mut Turn,
         job: &Job,
-        trigger: Trigger,
+        Claim { trigger, due, .. }: &Claim,
         rerun_for: Option<Wall>,
     ) -> Admission {
+        // A pause that is shorter than a commit is over before the leader knows of it.
+        if *trigger == Trigger::Schedule
+            && self.level >= Level::SHORT_PAUSES
+            && let Some(pause) = self.pauses().at(&job.spec, *due)
+        {
+            return Admission::Skip(Hold::Paused(pause.clone()));
+        }
         let admission = self.admit_run(turn, job, rerun_for);
         if let Admission::Skip(hold @ Hold::EarlierRun { .. }) = &admission
-            && trigger == Trigger::Schedule
+            && *trigger == Trigger::Schedule
             && self.keeps_order(job)
         {
             return Admission::Wait(hold.clone());

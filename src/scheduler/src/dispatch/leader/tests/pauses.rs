@@ -63,6 +63,26 @@ fn run_after_the_time_of_a_pause_waits_until_that_is_ended() {
 }
 
 #[test]
+fn time_in_a_pause_that_was_over_before_the_leader_knew_of_it_is_skipped() {
+    for (seconds, is_ended, open) in [(15, false, 0), (15, true, 0), (5, false, 1), (5, true, 1)] {
+        let mut bench = Bench::new(&[("alpha", &[])]);
+        bench.put("@every 10s", &[]);
+        let unpaused = bench.state.clone();
+        bench.pause_for(Scope::Cluster, Duration::from_secs(seconds));
+        bench.pass(Duration::from_secs(16));
+        if is_ended {
+            bench.end_pauses();
+        }
+        let paused = std::mem::replace(&mut bench.state, unpaused);
+        let claims = bench.step().claims;
+        assert_eq!(summaries(&claims), [("run", 1, 1_010)]);
+        bench.state = paused;
+        bench.apply(Command::Claim(claims));
+        assert_eq!(bench.state.open_count(), open, "{seconds} s, ended: {is_ended}");
+    }
+}
+
+#[test]
 fn a_pause_that_is_renewed_while_its_end_is_proposed_goes_on() {
     let mut bench = Bench::new(&[]);
     bench.pause_for(Scope::Cluster, MINUTE);
