@@ -145,8 +145,7 @@ impl Model {
             if let (Some(job), true) = (self.jobs.get_mut(&claim.job), is_turn(&claim.plan)) {
                 job.served.add(span.first, span.last);
             }
-            let (job, has_reason) = (claim.job.clone(), !reason.is_empty());
-            let has_reason = has_reason || outcome.is_open();
+            let (job, has_reason) = (claim.job.clone(), !reason.is_empty() || outcome.is_open());
             context.steps.push(Step::Instant { job, span, has_reason, outcome, track });
         }
         true
@@ -203,15 +202,7 @@ impl Model {
 
 /// Returns whether scheduled times are handled by this plan: they run, or are skipped on purpose.
 fn is_turn(plan: &Plan) -> bool {
-    match plan {
-        Plan::Run(_)
-        | Plan::Skip(_)
-        | Plan::SkipAll { .. }
-        | Plan::Force(_)
-        | Plan::With { .. }
-        | Plan::Asked(_) => true,
-        Plan::Miss(_) | Plan::MissAll { .. } | Plan::Wait { .. } => false,
-    }
+    !matches!(plan, Plan::Miss(_) | Plan::MissAll { .. } | Plan::Wait { .. })
 }
 
 /// Returns the scheduled times that a claim is about.

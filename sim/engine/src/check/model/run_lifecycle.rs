@@ -85,8 +85,7 @@ impl Model {
         }
     }
 
-    /// Returns whether a scheduled time lies in a pause, and has a record that says so. The checker
-    /// `pauses` reports such a time that runs.
+    /// Returns whether a time in a pause is recorded as such. If it runs, `pauses` reports that.
     fn is_skipped_for_pause(&self, context: &EntryContext<'_>, claim: &Claim) -> bool {
         let record = self.actual.records.get(&context.next_id());
         claim.trigger == Trigger::Schedule
