@@ -446,6 +446,18 @@ fn files_that_the_pages_name_exist() {
     report("A file that a page names exists", "Correct the name", &broken);
 }
 
+/// The gate does not build the tool that reads these lists.
+#[test]
+fn paths_of_generated_faults_exist() {
+    let read = |name| fs::read_to_string(root().join("sim/src/mutants").join(name)).unwrap();
+    let lists = read("folders.txt") + &read("excused.txt");
+    let paths = lists.lines().filter_map(|line| line.split(' ').next());
+    let paths = Vec::from_iter(paths.filter(|it| it.starts_with("src/")).map(str::to_owned));
+    assert!(paths.len() > 10, "the paths were not found");
+    let broken = Vec::from_iter(paths.into_iter().filter(|it| !root().join(it).exists()));
+    report("The paths in sim/src/mutants exist", "Correct the name", &broken);
+}
+
 #[test]
 fn links_between_the_pages_lead_somewhere() {
     let mut broken = Vec::new();

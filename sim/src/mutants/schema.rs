@@ -16,15 +16,11 @@ use super::places::{Place, find, test_modules};
 use crate::planted::build::{collect, failed_at, mirror};
 use crate::planted::cargo::{Build, cargo};
 
-/// The folders that are changed: crates, and modules in them.
-const FOLDERS: [(&str, &[&str]); 6] = [
-    ("base", &["collections"]),
-    ("jobs", &["executors", "jobs", "history"]),
-    ("history", &[""]),
-    ("scheduler", &[""]),
-    ("consensus", &["membership", "consensus", "leader"]),
-    ("core", &["node"]),
-];
+/// The folders that are changed, one in each line.
+const FOLDERS: &str = include_str!("folders.txt");
+
+/// The number of switches in `switch.txt`, and of the branches that the simulator can count.
+const SWITCHES_MAX: u32 = 1 << 16;
 
 /// The most rounds in which faults that do not compile are removed.
 const ROUNDS_MAX: u32 = 60;
@@ -93,7 +89,7 @@ impl Schema {
         // To optimise all faults takes minutes, and unit tests take seconds.
         let build =
             |name| ["test", "--no-run", "--profile", "dev", "-p", "cronclave-sim", "--test", name];
-        FOLDERS.iter().map(|(name, _)| compile(&self.tree, &build(name))?.program(name)).collect()
+        crates().into_iter().map(|name| compile(&self.tree, &build(name))?.program(name)).collect()
     }
 
     /// Builds the simulator, and writes the list of its branches beside it.
@@ -125,11 +121,8 @@ struct Changed {
 impl Sources {
     fn read(workspace: &Path) -> Result<Self, String> {
         let mut paths = BTreeSet::new();
-        for (name, modules) in FOLDERS {
-            for module in modules {
-                let dir = PathBuf::from(format!("src/{name}/src/{module}"));
-                collect(workspace, &dir, &mut paths).map_err(failed_at(&dir))?;
-            }
+        for dir in FOLDERS.lines().map(Path::new) {
+            collect(workspace, dir, &mut paths).map_err(failed_at(dir))?;
         }
         paths.retain(|path| path.extension() == Some("rs".as_ref()) && !path.ends_with("lib.rs"));
         let mut texts = Vec::new();
@@ -153,6 +146,9 @@ impl Sources {
             let places = find(&file, &text, &mut next).map_err(failed_at(&path))?;
             files.push((file, text, places));
         }
+        if next > SWITCHES_MAX {
+            return Err(format!("{next} faults need more than the {SWITCHES_MAX} switches"));
+        }
         Ok(Self { files })
     }
 
@@ -174,12 +170,17 @@ impl Sources {
     }
 }
 
+/// Returns the names of the crates that are changed.
+fn crates() -> BTreeSet<&'static str> {
+    FOLDERS.lines().filter_map(|dir| dir.split('/').nth(1)).collect()
+}
+
 /// Returns the files of the copy that differ from the workspace: those with faults, and the switch.
 fn changes(workspace: &Path, planted: &[Changed]) -> io::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let text_of = |changed: &Changed| changed.planted.text.clone().into_bytes();
     let mut files: BTreeMap<PathBuf, Vec<u8>> =
         planted.iter().map(|changed| (PathBuf::from(&changed.file), text_of(changed))).collect();
-    for (name, _) in FOLDERS {
+    for name in crates() {
         let lib = PathBuf::from(format!("src/{name}/src/lib.rs"));
         // A fault may overflow, which the compiler notices only when it generates code.
         let mut text = b"#![allow(arithmetic_overflow, unconditional_panic)]\n".to_vec();

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 /// Branches have numbers below this.
-pub const BRANCHES_MAX: usize = 1 << 14;
+pub const BRANCHES_MAX: usize = 1 << 16;
 
 thread_local! {
     static PASSED: [Cell<u8>; BRANCHES_MAX] = const { [const { Cell::new(0) }; BRANCHES_MAX] };
