@@ -185,7 +185,7 @@ impl HistoryFiles {
     fn salvage_late(&self, mut opened: Opened) -> Result<Opened, HistoryError> {
         let old = damaged_history(&self.dir);
         if !opened.0.gap().is_empty() && old.exists() && self.fits(old.stat()?.allocated)? {
-            let open = || self.open_old(&|| Overlay::new(old.open(Mode::Read)?));
+            let open = || self.open_unchecked(&old);
             if self.keeps_unread() {
                 opened.0.salvage_unread(&open)?;
                 remove_if_there(&self.unread_marker())?;
@@ -294,8 +294,24 @@ impl HistoryFiles {
             create_file(&self.unread_marker())?;
         } else {
             new.salvage(&|| self.open_old(old))?;
+            self.salvage_unchecked(&mut new)?;
         }
         self.merge_snapshot(&mut new, upto).map(|()| new)
+    }
+
+    /// Adds the records that a page with a wrong checksum hides, although they are intact. They
+    /// stay in the gap, because they can be outdated.
+    fn salvage_unchecked(&self, new: &mut Store) -> Result<(), HistoryError> {
+        let has_nothing = new.upto().is_none();
+        if has_nothing || !new.gap().is_empty() {
+            new.salvage(&|| self.open_unchecked(&self.path))?;
+        }
+        new.upto().filter(|_| has_nothing).map_or(Ok(()), |upto| new.distrust(upto))
+    }
+
+    /// Opens a damaged history without the checksums of its pages.
+    fn open_unchecked(&self, path: &DiskPath) -> Result<Store, HistoryError> {
+        self.open_old(&|| Overlay::with_valid_len(path.open(Mode::Read)?))
     }
 
     fn open_old(&self, old: OpenOld<'_>) -> Result<Store, HistoryError> {

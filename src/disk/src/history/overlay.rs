@@ -9,6 +9,10 @@ use redb::StorageBackend;
 /// Size of the pages that are kept in memory after a write, in bytes.
 const PAGE_LEN: u64 = 4_096;
 
+/// A file counts as cut if its header notes at most this many times its length. A larger number
+/// is taken for damage of the header, and would cost memory.
+const CUT_FACTOR_MAX: u64 = 64;
+
 /// A file that is only read. Writes to it stay in memory.
 #[derive(Debug)]
 pub(super) struct Overlay {
@@ -30,6 +34,21 @@ impl Overlay {
         let len = file.len()?;
         let written = Written { len, file_len: len, pages: BTreeMap::new() };
         Ok(Self { file: Box::new(file), written: Mutex::new(written) })
+    }
+
+    /// As [`Self::new`], but with a length that the database accepts, even if the file was cut or
+    /// extended. What is missing reads as zeros.
+    pub(super) fn with_valid_len(file: impl StorageBackend) -> io::Result<Self> {
+        let (overlay, mut header) = (Self::new(file)?, [0; 32]);
+        overlay.read(0, &mut header)?;
+        let [region_header, region, full_regions, last_region] = [16, 20, 24, 28]
+            .map(|at| u64::from(u32::from_le_bytes(std::array::from_fn(|it| header[at + it]))));
+        let rest = if last_region > 0 { region_header + last_region } else { 0 };
+        let pages = full_regions.saturating_mul(region_header + region).saturating_add(1 + rest);
+        let (noted, len) = (pages.saturating_mul(PAGE_LEN), overlay.len()?);
+        let is_cut = (len..=len.saturating_mul(CUT_FACTOR_MAX)).contains(&noted);
+        overlay.set_len(if is_cut { noted } else { len - len % PAGE_LEN })?;
+        Ok(overlay)
     }
 
     fn written(&self) -> MutexGuard<'_, Written> {

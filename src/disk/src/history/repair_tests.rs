@@ -107,6 +107,32 @@ fn a_history_that_had_no_room_to_be_copied_is_salvaged_at_a_later_start() {
 }
 
 #[test]
+fn damage_that_keeps_the_database_from_opening_costs_no_further_record() {
+    for added_len in [0, 1, -1, -4_096] {
+        let mut server = Server::start(&MemoryFs::default());
+        (1..=5).for_each(|claim| server.add(claim));
+        server.worker.on_idle(Duration::ZERO).unwrap();
+        let (fs, mut server) = (server.fs.clone(), server.restart());
+        let path = files::path_in(&fs.path("/data"));
+        let file = path.open(crate::fs::Mode::Create).unwrap();
+        let bytes = path.read(u64::MAX).unwrap().unwrap();
+        let find = |text| regex::bytes::Regex::new(text).unwrap();
+        let at = find("<003>").find(&bytes).unwrap().start();
+        fs.harm(path.as_path(), at as u64, Harm::Bit(1));
+        // The name of a type stands in the page that lists the tables.
+        for name in find("&str,u64,u32").find_iter(&bytes).filter(|_| added_len == 0) {
+            fs.harm(path.as_path(), name.start() as u64, Harm::Bit(1));
+        }
+        file.set_len((bytes.len() as u64).saturating_add_signed(added_len)).unwrap();
+        server.worker.handle().read(RequestId(1), newest_first()).unwrap();
+        server.work();
+        let store = server.worker.store();
+        assert_eq!(store.rows(), 4, "{added_len} bytes");
+        assert!(store.gap().contains(LogIndex(1)), "no checksum of a page vouches for it");
+    }
+}
+
+#[test]
 fn changes_wait_for_a_transfer_and_a_snapshot_only_interrupts_it() {
     let [mut own, mut whole] = [(); 2].map(|()| Server::start(&MemoryFs::default()));
     (1..=8).for_each(|claim| whole.add(claim));
