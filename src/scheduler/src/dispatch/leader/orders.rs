@@ -166,7 +166,18 @@ impl Leader {
         {
             return;
         }
-        match pass.sessions.get(&target.id) {
+        // In a new session, the node may be back with an older disk that lacks the execution.
+        let is_unconfirmed = |(session, node): (SessionId, &NodeView)| {
+            execution.outcome == Outcome::Running
+                && self.sent.get(&execution.id).is_none_or(|(to, _)| *to != session)
+                && old_levels::can_withdraw(node)
+        };
+        let link = pass.sessions.get(&target.id);
+        let is_unconfirmed = link.copied().is_some_and(is_unconfirmed);
+        // A node forgets the results that a lost cluster has acknowledged, and would answer a
+        // cancel as if that had ended the process.
+        let may_have_ended = is_unconfirmed && execution.course.is_in_doubt;
+        match link {
             Some((_, node))
                 if old_levels::can_give_up(node)
                     && let Some(reason) = execution.given_up().cloned() =>
@@ -175,18 +186,17 @@ impl Leader {
                 self.ask(now, (node, execution), Message::GiveUp { term, execution, reason }, step);
             }
             Some((_, node))
-                if old_levels::can_cancel(node) && execution.course.cancelled.is_some() =>
+                if old_levels::can_cancel(node)
+                    && execution.course.cancelled.is_some()
+                    && !may_have_ended =>
             {
                 self.end_cancelled(now, execution, node, step);
             }
-            // In a new session, the node may be back with an older disk that lacks the execution.
-            Some(&(session, node)) if execution.outcome == Outcome::Running => {
+            Some((_, node)) if is_unconfirmed => {
                 let (term, execution) = (self.term, execution.id);
-                let is_new = self.sent.get(&execution).is_none_or(|(to, _)| *to != session);
-                if is_new && old_levels::can_withdraw(node) {
-                    self.ask(now, (node, execution), Message::Inquire { term, execution }, step);
-                }
+                self.ask(now, (node, execution), Message::Inquire { term, execution }, step);
             }
+            Some(_) if execution.outcome == Outcome::Running => {}
             Some(&session) => self.order(now, (state, &pass.view), execution, session, step),
             None => self.consider_lost(now, execution, target, pass.nodes, step),
         }

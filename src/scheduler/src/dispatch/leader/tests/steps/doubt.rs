@@ -581,3 +581,22 @@ fn remaining_times_of_a_backfill_need_the_consent_of_a_restricted_role_too() {
     let names_hidden = |state: &State| format!("{:?}", state.gaps()).contains("hidden");
     assert!(names_hidden(whole) && !names_hidden(&whole.seen_by(&in_team)));
 }
+
+#[test]
+fn node_is_asked_for_a_process_in_doubt_before_it_gets_a_cancel() {
+    let mut cluster = night(&[daily("job", 13)]);
+    let execution = cluster.order("job").0.execution;
+    cluster.recover(HOUR);
+    // The node has followed its cluster. It has forgotten what the lost one has acknowledged.
+    for node in &mut cluster.bench.nodes {
+        node.session = Some(SessionId(99));
+    }
+    cluster.record(Command::Cancel { execution, reason: "no need".to_owned() });
+    let step = cluster.bench.step();
+    assert_eq!((step.cancels.len(), step.messages.len()), (0, 1));
+    let result = cluster.bench.leader.on_unstarted(&cluster.bench.state, execution);
+    assert_eq!(result.map(|it| it.outcome), Some(Outcome::Lost));
+    cluster.bench.leader.on_running(execution);
+    cluster.bench.pass(MINUTE);
+    assert_eq!(cluster.bench.step().cancels.len(), 1);
+}
