@@ -146,6 +146,12 @@ impl Account {
         !self.runs.is_empty() && self.runs.iter().all(|it| self.difference(it).is_none())
     }
 
+    /// Returns whether the time was due with these parameters. Until it is done, the children of
+    /// runs with others are recorded as variants, so the remaining ones have done this work.
+    pub(crate) fn was_due(&self) -> bool {
+        self.regular().is_some_and(|run| run.verdict() != Verdict::Skipped)
+    }
+
     /// Returns whether a run that counts has begun, and has not succeeded.
     pub(crate) fn has_failure(&self) -> bool {
         self.counted().any(|run| run.has_run && run.decisive().is_some())

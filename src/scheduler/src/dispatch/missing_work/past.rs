@@ -356,7 +356,7 @@ impl Past {
         work.request().is_without_children = false;
         // The children of a run with other values have done other work.
         let is_usual = time.records.is_empty() || self.is_for_call(time);
-        if account.is_uniform() || (is_usual && named.is_empty()) {
+        if account.is_uniform() || account.was_due() || (is_usual && named.is_empty()) {
             work.request().spared = self.spared(account.time, &terms);
             self.check_cleared(&mut work, account.time, time.records.iter(), &terms);
         }
@@ -487,11 +487,12 @@ impl Past {
             recorded.records.push(Arc::clone(execution));
             work.check_damage(job, &recorded, terms);
         }
+        let is_usual = account.is_uniform() || (account.was_due() && account.counts(execution));
         // A time that was done before has run again on request, and so do its children.
         if !insists
             && (has_succeeded
                 || execution.is_for_now()
-                || (account.is_uniform() && !account.verdict().is_success()))
+                || (is_usual && !account.verdict().is_success()))
         {
             work.request().spared = self.spared(execution.time(), terms);
             let runs = accounts.runs_for(execution.time());

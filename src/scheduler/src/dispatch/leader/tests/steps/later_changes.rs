@@ -558,3 +558,26 @@ fn step_that_waits_for_an_ephemeral_job_gets_a_warning() {
     cluster.put(child("child", &["load"]));
     assert!(!warns(&cluster), "a job with children is not deleted");
 }
+
+#[test]
+fn run_with_other_parameters_does_not_let_a_finished_child_follow_again() {
+    let (mut job, mut always, at) = (daily("job", 13), child("always", &["job"]), time(NIGHT));
+    (job["params"], always["run_on"]) = (json!({ "mode": "real" }), json!("completion"));
+    let mut cluster = night(&[job, always]);
+    let regular = cluster.order("job").0.execution;
+    cluster.fail("job");
+    cluster.succeed("always");
+    let trial = cluster.ask(&json!({ "for": &at.to_string()[..10], "params": { "mode": "dry" } }));
+    cluster.fail("job");
+    cluster.succeed("always");
+    let (past, terms) = (cluster.past((at, at)), Terms::new(false));
+    let of_time = |given| past.of_time(at, &values(&given), &terms).unwrap().unwrap();
+    let of_run = |id| past.of_run(&cluster.row(id), &terms).unwrap();
+    let all = [
+        of_time(json!({})),
+        of_run(regular),
+        of_time(json!({ "mode": "other" })),
+        of_run(trial.first),
+    ];
+    assert_eq!(all.map(|it| it.spared().len()), [1, 1, 0, 0]);
+}
