@@ -37,8 +37,15 @@ const MARKER: &str = ".cronclave-demo";
 /// The directory of this demo, locked against other demos.
 pub(super) struct Directory {
     path: PathBuf,
-    /// The lock is held while this file is open.
-    _marker: File,
+    /// The file that holds the lock.
+    marker: File,
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        // Closing is not enough: a process that another thread is starting has a copy of the file.
+        let _ = self.marker.unlock();
+    }
 }
 
 impl Directory {
@@ -69,7 +76,7 @@ impl Directory {
         }
         let text = "# The demo passes all settings as flags.\n";
         fs::write(path.join(CONFIG), text).map_err(|cause| fail(&cause))?;
-        Ok(Self { path, _marker: file })
+        Ok(Self { path, marker: file })
     }
 }
 
@@ -302,6 +309,7 @@ mod tests {
         fs::write(path.join("s1.log"), "old").unwrap();
         assert!(Directory::prepare(&path).is_err(), "the first uses it");
         assert!(path.join("s1.log").exists());
+        let _copy_in_a_new_process = first.marker.try_clone().unwrap();
         drop(first);
         Directory::prepare(&path).unwrap();
         assert!(!path.join("s1.log").exists());
