@@ -273,8 +273,12 @@ impl Lead {
         }
         // Nodes repeat all starts every few seconds, which must not add log entries.
         if !has_ended && live.is_some_and(|execution| execution.outcome == Outcome::Running) {
-            if let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading {
+            if let Some(Leading { stage: Fresh::Yes(leader), look, .. }) = &mut self.leading {
                 leader.on_running(execution);
+                // Its cancel may have waited for this answer.
+                if live.is_some_and(|it| it.course.cancelled.is_some()) {
+                    *look = Look::Jobs.max(*look);
+                }
             }
             return;
         }

@@ -166,7 +166,9 @@ impl Leader {
         {
             return;
         }
-        // In a new session, the node may be back with an older disk that lacks the execution.
+        // In a new session, the node may lack the execution: its disk is older, or it has forgotten
+        // a result that a lost cluster has acknowledged. It would answer a cancel as if that had
+        // ended the process, so it is asked first.
         let is_unconfirmed = |(session, node): (SessionId, &NodeView)| {
             execution.outcome == Outcome::Running
                 && self.sent.get(&execution.id).is_none_or(|(to, _)| *to != session)
@@ -174,9 +176,6 @@ impl Leader {
         };
         let link = pass.sessions.get(&target.id);
         let is_unconfirmed = link.copied().is_some_and(is_unconfirmed);
-        // A node forgets the results that a lost cluster has acknowledged, and would answer a
-        // cancel as if that had ended the process.
-        let may_have_ended = is_unconfirmed && execution.course.is_in_doubt;
         match link {
             Some((_, node))
                 if old_levels::can_give_up(node)
@@ -185,16 +184,14 @@ impl Leader {
                 let (term, execution) = (self.term, execution.id);
                 self.ask(now, (node, execution), Message::GiveUp { term, execution, reason }, step);
             }
-            Some((_, node))
-                if old_levels::can_cancel(node)
-                    && execution.course.cancelled.is_some()
-                    && !may_have_ended =>
-            {
-                self.end_cancelled(now, execution, node, step);
-            }
             Some((_, node)) if is_unconfirmed => {
                 let (term, execution) = (self.term, execution.id);
                 self.ask(now, (node, execution), Message::Inquire { term, execution }, step);
+            }
+            Some((_, node))
+                if old_levels::can_cancel(node) && execution.course.cancelled.is_some() =>
+            {
+                self.end_cancelled(now, execution, node, step);
             }
             Some(_) if execution.outcome == Outcome::Running => {}
             Some(&session) => self.order(now, (state, &pass.view), execution, session, step),

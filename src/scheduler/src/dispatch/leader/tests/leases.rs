@@ -193,6 +193,21 @@ fn a_new_disk_under_the_same_name_does_not_shorten_the_wait() {
 }
 
 #[test]
+fn a_cancel_does_not_shorten_the_wait_for_a_run_that_an_older_disk_lacks() {
+    let mut world = World::new(&[leased()]);
+    world.run();
+    let execution = world.launched[0].2.execution;
+    world.bench.agents.insert(NodeId(1), Agent::default());
+    world.bench.nodes[0].session = Some(SessionId(99));
+    world.apply(Command::Cancel { execution, reason: "enough".to_owned() });
+
+    world.after(15);
+    assert!(world.bench.state.live_execution(execution).is_some(), "its process may still run");
+    world.after(45);
+    assert_eq!(world.lost, ["its node has no record of it"]);
+}
+
+#[test]
 fn after_a_recovery_a_run_waits_for_the_leases_of_the_lost_cluster() {
     let mut world = World::new(&[leased()]);
     let copy = world.bench.state.clone();
