@@ -205,10 +205,11 @@ pub(crate) async fn pause(asked: ApiCall) -> Result<Response, ApiError> {
         None => ClusterRule::Pause { scope: scope.clone(), reason, allows_edits },
     };
     set(&asked, rule).await?;
-    // The pause has begun, so a read that fails is no error: this server's clock gives the end.
+    // The pause has begun, so a read that fails is no error, and a short one may be over by now.
+    // Then the start of this call gives the end, which is never later than the real one.
     let view = asked.view(ApiCall::deadline()).await.ok();
     let stored = view.as_ref().and_then(|view| view.state.pauses().get(&scope)?.until);
-    let until = end.map(|end| stored.unwrap_or_else(|| end.time(asked.api.now())).to_string());
+    let until = end.map(|end| stored.unwrap_or_else(|| end.time(asked.begun)).to_string());
     // Clients of Dkron expect no further field.
     let not_stopped = match view {
         Some(view) if asked.params.flag("report") => {
