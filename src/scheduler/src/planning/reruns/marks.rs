@@ -90,12 +90,7 @@ impl Decision {
                     "several times are not done: name one, such as {one} or {other}"
                 ));
             }
-            (None, _) if times.count(name, Verdict::Pending) > 0 => {
-                return Err("the run for this time has not ended: wait, or cancel it".to_owned());
-            }
-            (None, _) => {
-                return Err("the job was not scheduled then, or that time is done".to_owned());
-            }
+            (None, _) => return Err(why_none_is_missing(times, name).to_owned()),
         };
         // A child that has run by itself does not follow once more.
         let is_decided = |child: &JobName| {
@@ -146,5 +141,21 @@ impl Decision {
             decided: state.children_of(name).filter(|it| is_decided(it)).cloned().collect(),
             read_at: state.applied().unwrap_or_default(),
         })
+    }
+}
+
+/// Returns why a job has no time in the period that could be marked.
+fn why_none_is_missing(times: &Times, job: &JobName) -> &'static str {
+    let has = |verdict| times.count(job, verdict) > 0;
+    if has(Verdict::Pending) {
+        "the run for this time has not ended: wait, or cancel it"
+    } else if Verdict::ALL.into_iter().any(|it| it.is_success() && has(it)) {
+        "this time is already done"
+    } else if has(Verdict::Disabled) {
+        "the job was disabled then"
+    } else if times.period().0 > times.now {
+        "this time has not come yet"
+    } else {
+        "the job was not scheduled then"
     }
 }

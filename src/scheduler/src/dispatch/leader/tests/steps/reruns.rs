@@ -341,7 +341,9 @@ fn marked_time_lets_only_its_blocked_children_follow() {
     cluster.command(cluster.mark_of("job").unwrap()).unwrap();
     cluster.succeed("child");
     cluster.assert_repaired();
-    assert!(cluster.mark_of("job").unwrap_err().contains("is done"));
+    assert!(cluster.mark_of("job").unwrap_err().contains("is already done"));
+    cluster.put(daily("other", 20));
+    assert!(cluster.mark_of("other").unwrap_err().contains("was not scheduled"));
 }
 
 #[test]
