@@ -212,7 +212,12 @@ impl RecoverPlan {
         peers_file: Option<PeersFile>,
         is_copy: bool,
     ) -> Result<Self, ToolError> {
-        let (node, recovered, survey) = read_whole(dir)?;
+        let (mut node, recovered, survey) = read_whole(dir)?;
+        // The file of the node gets a level only after the entry that has raised it was applied.
+        if node.level < Level::KNOWN {
+            let logged = rescue::level_of_log(&recovered).filter(|it| *it <= Level::KNOWN);
+            node.level = logged.map_or(node.level, |it| it.max(node.level));
+        }
         if !is_copy && survey.raft.voters.iter().eq([&node.id]) && dir.start_error()?.is_none() {
             return Err(ToolError::Refused(format!(
                 "{} is already the only voter of its cluster: it needs no recovery, unless this is \

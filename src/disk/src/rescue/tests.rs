@@ -3,9 +3,10 @@ use std::fs;
 use std::sync::mpsc::channel;
 
 use cronclave_core::codec::encode;
-use cronclave_core::consensus::{Entry, LogId, Peer, Vote};
+use cronclave_core::consensus::{Entry, LogId, Payload, Peer, Vote};
 use cronclave_core::history::retention::Limits;
 use cronclave_core::id::{Boot, Term, WriteId};
+use cronclave_core::state::command::Stamped;
 use cronclave_process::exit::ExitClass;
 use openraft::EntryPayload;
 use tempfile::TempDir;
@@ -35,10 +36,7 @@ fn write(dir: &DataDir, batch: Vec<Record>) {
     disk.stop();
 }
 
-fn entry(
-    index: u64,
-    payload: EntryPayload<cronclave_core::consensus::Payload, openraft::Membership<NodeId, Peer>>,
-) -> Record {
+fn entry(index: u64, payload: EntryPayload<Payload, openraft::Membership<NodeId, Peer>>) -> Record {
     let entry = Entry { log_id: LogId::new_term_index(1, index), payload };
     Record::Entry { index: LogIndex(index), term: Term(1), body: encode(&entry) }
 }
@@ -287,6 +285,21 @@ fn a_recovery_keeps_the_log_and_changes_the_cluster() {
     assert_eq!(survey.raft.committed, survey.raft.last);
     let again = RecoverPlan::new(&Offline::open(path).unwrap()).err().unwrap();
     assert!(again.to_string().contains("only voter"), "{again}");
+}
+
+#[test]
+fn a_recovery_goes_by_a_level_that_only_the_log_has() {
+    for (level, is_paused) in [(10, true), (11, false), (12, false)] {
+        let parent = member();
+        let mut dir = open(parent.path());
+        dir.set_level(Level(9)).unwrap();
+        let command = Command::Raise { level: Level(level), by: String::new() };
+        let raise = encode(&Stamped { stamp: Default::default(), id: None, command, by: None });
+        write(&dir, vec![entry(6, EntryPayload::Normal(Payload(raise)))]);
+        drop(dir);
+        let mut plan = RecoverPlan::new(&Offline::open(parent.path()).unwrap()).unwrap();
+        assert_eq!((plan.pause_if(false), plan.notes_doubt_in_part()), (is_paused, level == 11));
+    }
 }
 
 #[test]

@@ -17,6 +17,7 @@ use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::Applied;
+use crate::state::level::Level;
 use crate::state::run_command::{BackfillChange, RunCommand};
 use crate::time::Wall;
 
@@ -43,6 +44,11 @@ pub fn stop(recovered: &Recovered, first: Command) -> io::Result<Vec<Command>> {
         log.add(all.map(|it| cancel(it.id)).collect());
     }
     Ok(log.commands)
+}
+
+/// Returns the level after all entries, if the snapshot can be read.
+pub fn level(recovered: &Recovered) -> Option<Level> {
+    state_of(recovered).ok().map(|state| state.level())
 }
 
 /// The commands so far, and the state after them.

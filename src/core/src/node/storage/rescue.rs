@@ -21,7 +21,7 @@ use crate::state::command::{Command, Stamped};
 use crate::time::Wall;
 
 #[doc(hidden)]
-pub use super::open_work::stop as stop_open_work;
+pub use super::open_work::{level as level_of_log, stop as stop_open_work};
 pub use crate::consensus::{Position, RescueError, Survey};
 
 /// Summary of the records of a data directory.
