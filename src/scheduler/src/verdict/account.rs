@@ -165,6 +165,12 @@ impl Account {
             && failures.any(|it| matches!(it.verdict, Verdict::Failed | Verdict::Lost))
     }
 
+    /// Returns whether a recorded failure remains that no other run has made up for.
+    pub(crate) fn has_open_failure(&self) -> bool {
+        let done = self.done_nodes();
+        self.counted().any(|run| undone(run, &done).next().is_some())
+    }
+
     /// Returns whether the run of `execution` counts for this time.
     pub(crate) fn counts(&self, execution: &Execution) -> bool {
         self.counts_by_rules(execution, true)

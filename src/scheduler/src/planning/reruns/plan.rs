@@ -89,7 +89,9 @@ impl Draft<'_> {
         for time in
             times.missing(name).filter(|it| !times.selection.except.contains(&it.account.time))
         {
-            let is_like_lost = || times.is_in_doubt(time) || time.account.may_lack_success();
+            let may_be_undone =
+                || time.account.may_lack_success() && time.account.has_open_failure();
+            let is_like_lost = || times.is_in_doubt(time) || may_be_undone();
             if times.selection.includes_lost && is_like_lost() {
                 unknown = unknown.saturating_sub(1);
             } else if time.account.verdict() == Verdict::Unknown {

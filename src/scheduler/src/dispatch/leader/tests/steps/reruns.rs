@@ -389,6 +389,21 @@ fn success_that_the_history_has_deleted_is_not_repeated() {
 }
 
 #[test]
+fn failure_that_is_made_up_does_not_run_again_when_the_other_nodes_are_deleted() {
+    let mut job = daily("job", 13);
+    job["tags"]["dc"] = json!("1:2");
+    let mut cluster = night(&[job]);
+    let limits = Limits { rows_per_job: 1, ..Limits::default() };
+    cluster.store = Store::open(MemoryBackend::new(), limits).unwrap();
+    cluster.succeed("job");
+    cluster.fail("job");
+    cluster.rerun(|_| ());
+    cluster.succeed("job");
+    let plan = cluster.missing(|it| (it.includes_lost, it.allows_repeats) = (true, true));
+    assert_eq!((plan.total, shown(&plan)), (0, vec!["Unknown job: whole run".to_owned()]));
+}
+
+#[test]
 fn run_of_which_only_a_retry_without_a_node_remains_needs_consent() {
     let job =
         json!({ "schedule": "0 13 * * *", "retries": 1, "retry_delay": "1m", "retry_on": "other" });
