@@ -85,7 +85,11 @@ impl Model {
                 true
             }
             Command::Started { execution, at } => {
-                self.executions.start(*execution, *at, (context.index, context.stamp));
+                // The pause before a retry is random, so only the product knows its earliest start.
+                let retry =
+                    self.actual.before.open_execution(*execution).filter(|it| it.attempt > 1);
+                let at = retry.map_or(*at, |it| it.not_before.max(*at));
+                self.executions.start(*execution, at, (context.index, context.stamp));
                 if self.level >= Level::LOST && execution.claim < context.index {
                     self.executions.find(*execution, true);
                 }

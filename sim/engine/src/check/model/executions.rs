@@ -85,7 +85,7 @@ pub(crate) struct ExpectedExecution {
     pub(crate) with: Option<Arc<StringMap>>,
     /// The times by which it should start and end, and those that it did not meet.
     expect: Expect,
-    marks: Marks,
+    pub(crate) marks: Marks,
     /// Its outcomes, each with the entry that caused it.
     pub(crate) past: Vec<(LogIndex, Outcome)>,
     /// Whether it waits for slots on its node, and whether the nodes of its run take turns.
@@ -183,11 +183,6 @@ impl ExpectedExecution {
 
     fn note_misses(&mut self, now: Wall) {
         self.marks = either(self.marks, self.misses_at(now));
-    }
-
-    /// Returns whether the product marks it correctly as late and overdue.
-    pub(crate) fn is_marked_as(&self, shown: &Execution) -> bool {
-        self.marks == shown.course.marks
     }
 
     /// Returns whether an execution that a client is shown agrees with the log.

@@ -171,6 +171,10 @@ impl Happenings {
                 job.last_group.filter(|(group, _)| *is_corrected && *group == expected.group);
             let ended = model.ended_runs.get(id).copied();
             let Some((ends, is_paused)) = ended.or(corrected.map(|(_, ends)| (ends, false))) else {
+                // A late result can correct this run when the job is no longer declined.
+                let last = job.last_group.filter(|_| model.declined.has(&expected.job));
+                let last = last.map(|(run, ends)| (run, ends.succeeded > 0 && ends.failed == 0));
+                self.over.extend(last.map(|it| (expected.job.clone(), it)));
                 continue;
             };
             let is_good = ends.succeeded > 0 && ends.failed == 0;

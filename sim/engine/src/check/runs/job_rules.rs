@@ -249,7 +249,7 @@ impl JobRules {
                     });
                 }
                 if let Some((expected, theirs)) = recorded.zip(applied.find(*id)) {
-                    self.marks.check(judge, expected.is_marked_as(theirs), || {
+                    self.marks.check(judge, expected.marks == theirs.course.marks, || {
                         format!("{theirs:?} has wrong marks for late or overdue, not {expected:?}")
                     });
                 }
