@@ -10,8 +10,11 @@ use crate::model::options::steps::StepRunOn;
 
 impl WorkflowRun {
     /// Turns the steps that have not run because of a lost one into lost steps, with this reason.
+    /// So too the steps and items that a cancel or the timeout has left out: the lost cluster may
+    /// not have stopped the run.
     #[doc(hidden)]
     pub fn lose_later_steps(&mut self, reason: &str) {
+        self.lose_stopped_work(reason);
         let is_later = |at: &usize| {
             let (step, it) = (&self.definition.all()[*at], &self.steps[*at]);
             let has_not_run = match it.status {
@@ -30,6 +33,19 @@ impl WorkflowRun {
         let count = self.steps.len().min(self.definition.all().len());
         for at in Vec::from_iter((0..count).filter(is_later)) {
             Arc::make_mut(&mut self.steps[at]).lose(reason);
+        }
+    }
+
+    fn lose_stopped_work(&mut self, reason: &str) {
+        let Some(stop_reason) = self.is_stopped().then(|| self.stop_reason()) else { return };
+        let is_left_out = |it: &Part| it.execution.is_none() && it.reason == stop_reason;
+        for step in self.steps.iter_mut().filter(|it| it.round == self.round) {
+            if step.status == StepStatus::Blocked && step.blocked_by.is_none() {
+                Arc::make_mut(step).lose(reason);
+            } else if step.parts.iter().any(is_left_out) {
+                let parts = Arc::make_mut(step).parts.iter_mut();
+                parts.filter(|it| is_left_out(it)).for_each(|it| it.lose(reason));
+            }
         }
     }
 
@@ -53,9 +69,15 @@ impl StepProgress {
             self.parts.push(Part::default());
         }
         for part in self.parts.iter_mut().filter(|it| it.status != StepStatus::Succeeded) {
-            (part.status, part.reason) = (StepStatus::Failed, reason.to_owned());
-            part.failures.push(Failure::without_record());
+            part.lose(reason);
         }
         (self.status, self.reason, self.blocked_by) = (StepStatus::Failed, reason.to_owned(), None);
+    }
+}
+
+impl Part {
+    fn lose(&mut self, reason: &str) {
+        (self.status, self.reason) = (StepStatus::Failed, reason.to_owned());
+        self.failures.push(Failure::without_record());
     }
 }

@@ -85,6 +85,31 @@ fn steps_after_a_lost_one_are_lost_and_start_only_with_consent() {
 }
 
 #[test]
+fn steps_and_items_that_a_cancel_or_a_timeout_leaves_out_are_lost() {
+    for times_out in [false, true] {
+        let mut job = daily("job", 13);
+        job["timeout"] = json!("2h");
+        job["steps"] = json!([
+            { "name": "pay", "for_each": [1, 2], "at_once": 1 },
+            { "name": "mail", "parents": ["pay"] },
+        ]);
+        let mut cluster = night(&[job]);
+        let run = cluster.bench.state.open().next().unwrap().run();
+        cluster.recover(HOUR);
+        match times_out {
+            true => cluster.pass(HOUR),
+            false => cluster.cancel(run),
+        }
+        cluster.finish(|_| Outcome::Failed);
+        let record = cluster.row(run);
+        let steps = Vec::from_iter(record.course.workflow.as_ref().unwrap().iter().map(|it| it.1));
+        assert!(!steps[0].parts[0].is_lost() && steps[0].parts[1].is_lost(), "{steps:?}");
+        assert!(steps[1].is_lost(), "{steps:?}");
+        assert!(cluster.refusal(&Terms::new(false)).contains("add --lost"));
+    }
+}
+
+#[test]
 fn each_later_step_can_be_marked() {
     let mut cluster = lost_flow();
     cluster.mark_step("load", json!({ "all": "[1, 2]" }));
