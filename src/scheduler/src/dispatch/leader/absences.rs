@@ -50,6 +50,11 @@ impl Absences {
     pub(super) fn is_withdrawn(&self, id: ExecutionId) -> bool {
         self.asked.contains_key(&id)
     }
+
+    /// Lets the next message about an execution go out at once.
+    pub(super) fn end_pause(&mut self, id: ExecutionId) {
+        self.asked.entry(id).and_modify(|(session, _)| *session = None);
+    }
 }
 
 /// One look at the executions that could start late.

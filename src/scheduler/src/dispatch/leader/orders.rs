@@ -12,6 +12,7 @@
 //! `spend`, `limit` and `is_provoked` let tests count work, lower limits and force rare cases. They
 //! change nothing in a normal build.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::backlog::Backlog;
@@ -185,7 +186,13 @@ impl Leader {
                 self.ask(now, (node, execution), Message::GiveUp { term, execution, reason }, step);
             }
             Some((_, node)) if is_unconfirmed => {
+                let is_cancelled = execution.course.cancelled.is_some();
                 let (term, execution) = (self.term, execution.id);
+                // A new cancel waits for the answer, so the inquiry is repeated without its pause.
+                if is_cancelled && let Entry::Vacant(entry) = self.cancelled.entry(execution) {
+                    entry.insert((None, now.mono));
+                    self.absences.end_pause(execution);
+                }
                 self.ask(now, (node, execution), Message::Inquire { term, execution }, step);
             }
             Some((_, node))

@@ -208,6 +208,27 @@ fn a_cancel_does_not_shorten_the_wait_for_a_run_that_an_older_disk_lacks() {
 }
 
 #[test]
+fn a_cancel_does_not_wait_after_a_lost_run_has_turned_up() {
+    let mut job = leased();
+    (job["lease"], job["retries"]) = (Value::Null, json!(0));
+    let mut world = World::new(&[job]);
+    world.run();
+    let execution = world.launched[0].2.execution;
+    world.bench.nodes[0].session = None;
+    world.after(70);
+    assert_eq!(world.lost.len(), 1);
+    world.bench.nodes[0].session = Some(SessionId(99));
+    let step = world.bench.step();
+    assert_eq!(step.messages.len(), 1, "the node is asked");
+    world.apply(Command::Started { execution, at: world.bench.now.wall });
+
+    world.apply(Command::Cancel { execution, reason: "enough".to_owned() });
+    world.settle();
+
+    assert!(world.bench.processes.is_empty());
+}
+
+#[test]
 fn after_a_recovery_a_run_waits_for_the_leases_of_the_lost_cluster() {
     let mut world = World::new(&[leased()]);
     let copy = world.bench.state.clone();
