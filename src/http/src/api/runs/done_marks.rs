@@ -108,16 +108,18 @@ pub(crate) async fn time(
         let planner =
             missing_work::read_history(&asked, &view.state, Selection::for_mark(&name, period))
                 .await?;
-        let job = name.clone();
+        let (job, now) = (name.clone(), asked.begun);
         let recent = asked.executions(ApiCall::deadline(), &name, RECENT).await?;
         let results =
             body.results.iter().map(|(name, it)| (name.trim().to_ascii_lowercase(), it.into()));
         let decision = decision.with_results(results.collect(), &recent.rows);
         let mark = compute(move || {
             let unlisted = |why| {
-                meant
-                    .and_then(|(past, time)| decision.clone().about_doubt(&past, time))
-                    .unwrap_or(Err(obstacle.unwrap_or(why)))
+                let by_records = meant.and_then(|(past, time)| {
+                    let refusal = || past.why_no_mark(time, now).map(|why| Err(why.to_owned()));
+                    decision.clone().about_doubt(&past, time).or_else(refusal)
+                });
+                by_records.unwrap_or(Err(obstacle.unwrap_or(why)))
             };
             planner.mark(&job, decision.clone()).or_else(unlisted)
         })

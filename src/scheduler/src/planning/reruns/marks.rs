@@ -18,6 +18,9 @@ use crate::state::run_command::MarkDone;
 use crate::time::Wall;
 use crate::verdict::Verdict;
 
+const NOT_ENDED: &str = "the run for this time has not ended: wait, or cancel it";
+const ALREADY_DONE: &str = "this time is already done";
+
 /// The most bytes of a note.
 pub const NOTE_LEN_MAX: usize = 500;
 
@@ -144,17 +147,27 @@ impl Decision {
     }
 }
 
+impl Past {
+    /// Returns why a time cannot be marked that no report has, if its records or `now` tell.
+    #[doc(hidden)]
+    pub fn why_no_mark(&self, time: Wall, now: Wall) -> Option<&'static str> {
+        match self.accounts(Values::new()).at(time).verdict() {
+            Verdict::Pending => Some(NOT_ENDED),
+            verdict if verdict.is_success() => Some(ALREADY_DONE),
+            _ => (time > now).then_some("this time has not come yet"),
+        }
+    }
+}
+
 /// Returns why a job has no time in the period that could be marked.
 fn why_none_is_missing(times: &Times, job: &JobName) -> &'static str {
     let has = |verdict| times.count(job, verdict) > 0;
     if has(Verdict::Pending) {
-        "the run for this time has not ended: wait, or cancel it"
+        NOT_ENDED
     } else if Verdict::ALL.into_iter().any(|it| it.is_success() && has(it)) {
-        "this time is already done"
+        ALREADY_DONE
     } else if has(Verdict::Disabled) {
         "the job was disabled then"
-    } else if times.period().0 > times.now {
-        "this time has not come yet"
     } else {
         "the job was not scheduled then"
     }

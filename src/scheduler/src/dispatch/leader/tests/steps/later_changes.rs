@@ -409,13 +409,15 @@ fn failed_night_from_before_the_creation_of_its_job_can_be_marked_once() {
     let mut cluster = night(&[daily("job", 14), child("child", &["job"])]);
     let at = time("2026-12-20T14:00:00Z");
     let mark = |it: &Cluster| decision().about_doubt(&it.past((at, at)), at);
+    let why = |it: &Cluster, now| it.past((at, at)).why_no_mark(at, now).unwrap_or_default();
     assert!(mark(&cluster).is_none());
+    assert_eq!((why(&cluster, at), why(&cluster, at - HOUR)), ("", "this time has not come yet"));
     cluster.ask(&json!({ "for": "2026-12-20" }));
-    assert!(mark(&cluster).is_none());
+    assert!(mark(&cluster).is_none() && why(&cluster, at).contains("has not ended"));
     cluster.fail("job");
     cluster.command(RunCommand::MarkDone(mark(&cluster).unwrap().unwrap())).unwrap();
     assert_eq!(cluster.active(), "child");
-    assert!(mark(&cluster).is_none());
+    assert!(mark(&cluster).is_none() && why(&cluster, at).contains("already done"));
 }
 
 #[test]
