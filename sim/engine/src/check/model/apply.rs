@@ -84,17 +84,7 @@ impl Model {
                 self.finish(context, *execution, result);
                 true
             }
-            Command::Started { execution, at } => {
-                // The pause before a retry is random, so only the product knows its earliest start.
-                let retry =
-                    self.actual.before.open_execution(*execution).filter(|it| it.attempt > 1);
-                let at = retry.map_or(*at, |it| it.not_before.max(*at));
-                self.executions.start(*execution, at, (context.index, context.stamp));
-                if self.level >= Level::LOST && execution.claim < context.index {
-                    self.executions.find(*execution, true);
-                }
-                true
-            }
+            Command::Started { execution, at } => self.start(context, *execution, *at),
             Command::Settings { timezone } => self.set_zone(context, timezone),
             Command::SetClock { to } => {
                 self.last_stamp = *to;
@@ -137,6 +127,17 @@ impl Model {
             Command::Acknowledge(_) | Command::Survives { .. } | Command::BackupSaved => true,
             Command::Raise { level, .. } => self.raise(*level),
         }
+    }
+
+    fn start(&mut self, context: &EntryContext<'_>, id: ExecutionId, at: Wall) -> bool {
+        // The pause before a retry is random, so only the product knows its earliest start.
+        let retry = self.actual.before.open_execution(id).filter(|it| it.attempt > 1);
+        let at = retry.map_or(at, |it| it.not_before.max(at));
+        self.executions.start(id, at, (context.index, context.stamp));
+        if self.level >= Level::LOST && id.claim < context.index {
+            self.executions.find(id, true);
+        }
+        true
     }
 
     fn set_zone(&mut self, context: &mut EntryContext<'_>, zone: &String) -> bool {

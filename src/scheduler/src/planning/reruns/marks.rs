@@ -151,10 +151,13 @@ impl Past {
     /// Returns why a time cannot be marked that no report has, if its records or `now` tell.
     #[doc(hidden)]
     pub fn why_no_mark(&self, time: Wall, now: Wall) -> Option<&'static str> {
-        match self.accounts(Values::new()).at(time).verdict() {
-            Verdict::Pending => Some(NOT_ENDED),
-            verdict if verdict.is_success() => Some(ALREADY_DONE),
-            _ => (time > now).then_some("this time has not come yet"),
+        let verdict = self.accounts(Values::new()).at(time).verdict();
+        if verdict == Verdict::Pending {
+            Some(NOT_ENDED)
+        } else if verdict.is_success() {
+            Some(ALREADY_DONE)
+        } else {
+            (time > now).then_some("this time has not come yet")
         }
     }
 }
