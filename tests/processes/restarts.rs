@@ -7,6 +7,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use nix::sys::signal::{Signal, kill};
@@ -317,6 +318,21 @@ fn supervisor_without_an_agent_ends_its_runs_on_sigterm_or_without_its_data_dire
     wait("the removal", || fs::remove_dir_all(cluster.nodes[0].dir.join("data")).ok());
     await_supervisors(&cluster, 0);
     assert!(!run.process.is_alive());
+}
+
+#[test]
+fn runs_outlive_a_move_of_the_data_directory_until_another_one_takes_its_place() {
+    let mut cluster = Cluster::start(1, 0);
+    let [data, aside] = ["data", "aside"].map(|name| cluster.nodes[0].dir.join(name));
+    let run = Run::start(&cluster, "a", "true", &json!({}));
+    cluster.kill_agent(0);
+    fs::rename(&data, &aside).unwrap();
+    // The supervisor looks once a second.
+    std::thread::sleep(Duration::from_millis(1_500));
+    assert!(run.process.is_alive());
+    // As in a copy from before the run, or after the start of a new node.
+    fs::create_dir_all(folder(&cluster)).unwrap();
+    wait("the end of the run", || (!run.process.is_alive()).then_some(()));
 }
 
 #[test]

@@ -15,7 +15,9 @@ use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -93,6 +95,13 @@ impl Folder {
     pub(super) fn lacks_socket(&self, name: &str) -> bool {
         let found = fs::symlink_metadata(self.path(name, SOCKET));
         found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    }
+
+    /// Returns whether `path`, by which it was opened, now leads to another folder. One that was
+    /// only moved is not replaced: its node may start again in the new place.
+    pub(super) fn is_replaced(&self, path: &Path) -> bool {
+        let (Ok(own), Ok(found)) = (self.0.metadata(), fs::metadata(path)) else { return false };
+        (own.dev(), own.ino()) != (found.dev(), found.ino())
     }
 
     pub(super) fn write(&self, name: &str, extension: &str, bytes: &[u8]) -> io::Result<File> {

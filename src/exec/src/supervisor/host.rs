@@ -115,7 +115,8 @@ pub(super) async fn serve(
     Surroundings { listener, mut log, mut terminated, set_log_level }: Surroundings,
 ) -> io::Result<()> {
     let (sender, mut events) = mpsc::channel(EVENTS_MAX);
-    let folder = Folder::open(Path::new(&setup.folder))?;
+    let path = Path::new(&setup.folder);
+    let folder = Folder::open(path)?;
     let mut record = StartRecord::default();
     setup.earlier_starts.iter().for_each(|execution| record.add(*execution));
     let mut host = Host {
@@ -158,7 +159,7 @@ pub(super) async fn serve(
             Some(lines) = log.recv(), if takes_log => host.report(&Report::Log(lines)),
             // An agent that gets the signal too decides itself how long its executions go on.
             Some(()) = terminated.recv() => if is_alone { host.end_all() },
-            _ = checks.tick() => host.check().await,
+            _ = checks.tick() => host.check(path).await,
             () = async { sleep(EXIT_CHECK_EVERY).await }, if host.idle_since.is_some() => {}
         }
     }
@@ -384,10 +385,12 @@ impl Host {
         self.cannot_save = false;
     }
 
-    async fn check(&mut self) {
+    /// `path` is where the next agent looks for the folder.
+    async fn check(&mut self, path: &Path) {
         self.report_untaken();
-        if self.agent.is_none() && self.folder.lacks_socket(&self.name) {
-            // No agent can ever connect.
+        let is_cut_off = || self.folder.lacks_socket(&self.name) || self.folder.is_replaced(path);
+        if self.agent.is_none() && is_cut_off() {
+            // No agent can connect, so nothing else could end the executions.
             self.drop_all();
         }
         self.save().await;
