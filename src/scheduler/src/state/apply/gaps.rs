@@ -289,7 +289,8 @@ impl State {
         }
     }
 
-    /// Returns the result for a failure in doubt, if the lost cluster may have retried it.
+    /// Returns the result for a failure in doubt, if the lost cluster may have retried it. A cancel
+    /// changes nothing about that: the lost cluster may not have had it.
     pub(super) fn with_lost_retry(
         &self,
         execution: &Execution,
@@ -297,7 +298,6 @@ impl State {
     ) -> Option<RunResult> {
         let is_retried = execution.course.is_in_doubt
             && result.outcome == Outcome::Failed
-            && execution.course.cancelled.is_none()
             && execution.attempt <= self.job_of(execution)?.spec.retries;
         (is_retried && self.level >= Level::RECORDED_WORK).then(|| {
             let reason = format!(

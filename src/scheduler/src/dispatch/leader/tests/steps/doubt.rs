@@ -177,14 +177,22 @@ fn repair_without_steps_that_has_waited_is_lost() {
 
 #[test]
 fn failure_with_a_retry_left_counts_as_lost() {
-    for (retries, outcome) in [(0, Outcome::Failed), (1, Outcome::Lost)] {
+    for (retries, is_cancelled, outcome) in [
+        (0, false, Outcome::Failed),
+        (0, true, Outcome::Cancelled),
+        (1, false, Outcome::Lost),
+        (1, true, Outcome::Lost),
+    ] {
         let mut job = daily("job", 13);
         job["retries"] = json!(retries);
         let mut cluster = night(&[job]);
         let id = cluster.order("job").0.execution;
         cluster.recover(HOUR);
-        cluster.fail("job");
-        assert_eq!((cluster.row(id).outcome, cluster.active()), (outcome, String::new()));
+        if is_cancelled {
+            cluster.cancel(id);
+        }
+        assert!(cluster.finish(|_| Outcome::Failed).len() <= 1, "no retry starts");
+        assert_eq!(cluster.row(id).outcome, outcome, "{retries} {is_cancelled}");
     }
 }
 
