@@ -43,6 +43,8 @@ pub(crate) struct TimeRecords {
     pub(crate) doubted: Vec<Arc<Execution>>,
     /// The end of the gap in the history, as in [`Scan`].
     pub(crate) gap: Option<(LogIndex, Wall)>,
+    /// Whether the limits of the history may have deleted the regular run of this time.
+    pub(crate) may_be_trimmed: bool,
 }
 
 impl TimeRecords {
@@ -306,6 +308,7 @@ impl Accounts {
             records: records.into_values().collect(),
             doubted,
             gap: self.scan.gap,
+            may_be_trimmed: Some(time) < self.scan.complete_from,
         }
     }
 

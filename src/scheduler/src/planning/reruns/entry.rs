@@ -73,6 +73,8 @@ impl Entry<'_> {
             records: records.clone(),
             doubted: doubted.clone(),
             gap: *gap,
+            // A rerun takes a time without records only with the consent for lost work.
+            may_be_trimmed: false,
         }
     }
 

@@ -159,9 +159,10 @@ impl State {
             };
             let follows_others =
                 || job.spec.is_child() || self.jobs_linking(&job.spec.name).any(calls);
-            // The record of a run that was lost before the gap may be gone.
+            // The record of a run that was active or lost before the gap may be gone.
             let lacks_history = || {
-                !gap.jobs.contains(&job.created)
+                time.may_be_trimmed
+                    || !gap.jobs.contains(&job.created)
                     || self.cleared_at(&job.spec.name) >= Some(gap.until)
             };
             let is_older = || {

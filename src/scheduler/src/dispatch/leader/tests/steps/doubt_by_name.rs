@@ -146,6 +146,21 @@ fn doubt_outlasts_the_job_and_its_history() {
 }
 
 #[test]
+fn doubt_about_an_active_run_outlasts_the_limits_of_the_history() {
+    let limits = Limits { rows_per_job: 1, ..Limits::default() };
+    let mut cluster = Cluster::keeping(daily("job", 13), limits);
+    cluster.pass(HOUR);
+    cluster.pass(MINUTE);
+    cluster.put(daily("other", 20));
+    cluster.recover(HOUR * 2);
+    cluster.finish(|_| Outcome::Lost);
+    cluster.run();
+    cluster.succeed("job");
+    assert!(!cluster.past((time(NIGHT), time(NIGHT))).has_record(time(NIGHT)));
+    assert!(cluster.objection().contains("add --lost"));
+}
+
+#[test]
 fn member_of_a_team_needs_consent_too() {
     let mut cluster = Cluster::new(daily("job", 13));
     cluster.put(daily("hidden", 13));
