@@ -337,6 +337,10 @@ impl Level {
     /// reaches the log after the end of that pause.
     pub(super) const SHORT_PAUSES: Self = Self(12);
 
+    /// The first level at which `replace` cancels a lost execution that turns up beside a later
+    /// run, also one of a called job.
+    pub(super) const REPLACED_LOSSES: Self = Self(12);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(12);
 }

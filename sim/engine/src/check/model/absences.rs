@@ -1,7 +1,7 @@
 //! Nodes that are or were away, in the reference model.
 //!
-//! The model takes from the product which absent nodes a run waits for, which lost executions count
-//! as live, and when one starts late. The checkers `runs` and `service` judge that by the machines.
+//! The model takes from the product which absent nodes a run waits for, which lost executions are
+//! live or replaced, and when one starts late. The checkers `runs` and `service` judge that.
 
 use std::sync::Arc;
 
@@ -66,19 +66,20 @@ impl Model {
         }
         let actual = Arc::clone(&self.actual);
         let (before, after) = (&actual.before, &actual.after);
-        for found in after.found().filter(|it| before.live_execution(it.id).is_none()) {
-            self.unreported.insert(found.id);
-            for (run, spec) in self.shares_of(found) {
-                if !self.rules.counts(run) {
-                    self.rules.begin_run(&spec, run);
-                }
-            }
+        for found in after.found() {
+            let (id, is_call) = (found.id, found.caller().is_some());
+            let is_new = before.live_execution(id).is_none();
+            let reason = found.course.cancelled.iter().filter(|_| is_new || is_call);
+            reason.for_each(|it| self.executions.cancel(id, it));
+            self.unreported.extend(is_new.then_some(id));
+            let mut shares = if is_new { self.shares_of(found) } else { Vec::new() };
+            shares.retain(|(run, _)| !self.rules.counts(*run));
+            shares.iter().for_each(|(run, spec)| self.rules.begin_run(spec, *run));
         }
         let kept = after.found().flat_map(|it| [it.group, it.run()]).collect();
-        for run in std::mem::replace(&mut self.rules.kept, kept) {
-            if !self.executions.has_open(run) {
-                self.rules.end_run(run);
-            }
+        let earlier = std::mem::replace(&mut self.rules.kept, kept).into_iter();
+        for run in earlier.filter(|run| !self.executions.has_open(*run)) {
+            self.rules.end_run(run);
         }
         if let Command::Finished { execution, result } = command {
             if result.outcome != Outcome::Lost || !result.reason.contains("did not answer") {
@@ -92,9 +93,8 @@ impl Model {
             let is_late =
                 |id: &ExecutionId| before.live_execution(*id).is_none_or(|it| it.awaits_node());
             let late = placements.iter().map(|it| it.execution).filter(is_late);
-            for execution in
-                late.filter_map(|id| after.live_execution(id)).filter(|it| !it.awaits_node())
-            {
+            let late = late.filter_map(|id| after.live_execution(id));
+            for execution in late.filter(|it| !it.awaits_node()) {
                 self.executions.start_late(execution, context.stamp);
             }
         }

@@ -9,7 +9,7 @@ use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::node::request::Write;
-use cronclave_jobs::model::access::Credential;
+use cronclave_jobs::model::access::{Credential, Rank};
 use cronclave_jobs::model::execution::Execution;
 use cronclave_jobs::model::job::Job;
 use cronclave_jobs::model::workflow_run::{RepeatFrom, StepStatus};
@@ -199,8 +199,9 @@ pub(crate) async fn cancel(
         let view = asked.view(ApiCall::deadline()).await?;
         // Steps have their own groups. The record of their run cancels them.
         let open = view.state.open().filter(|row| row.job == name);
-        let lost = view.state.job(&name).into_iter().flat_map(|job| view.state.unreported_of(job));
-        let lost = lost.filter(|row| row.run() == execution.run());
+        let rank = |job| asked.caller.role.rank_for(&view.state.job(job)?.spec);
+        let lost = view.state.unreported_below(execution.run());
+        let lost = lost.filter(|row| row.job == name || rank(&row.job) >= Some(Rank::Operator));
         let open = open
             .filter(|row| row.group == execution.group)
             .chain(lost)

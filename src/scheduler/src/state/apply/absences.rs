@@ -18,16 +18,24 @@ use std::sync::Arc;
 
 use super::retries::without_history;
 use super::turn::Turn;
+use super::waiting_runs::REPLACED;
 use crate::id::{ExecutionId, JobName};
 use crate::model::absence::Absence;
 use crate::model::execution::{Execution, Outcome, RunResult, Target};
-use crate::model::job::Job;
+use crate::model::job::{Concurrency, Job};
 use crate::model::options::steps::StepRunOn;
 use crate::state::State;
 use crate::state::admission::{AdmissionView, Reason};
 use crate::state::level::Level;
 use crate::state::queries::absences::AbsentNodes;
 use crate::time::Wall;
+
+/// Returns whether `new` is of a run that would have cancelled `old` if it had known of it.
+fn replaces(new: &Execution, old: &Execution) -> bool {
+    let is_regular =
+        new.course.step.is_none() && new.backfill().is_none() && new.caller().is_none();
+    is_regular && !new.course.is_forced && new.group > old.run() && new.time() >= old.time()
+}
 
 /// Lost executions.
 impl State {
@@ -62,6 +70,25 @@ impl State {
                 execution.started_at.get_or_insert(at.max(execution.not_before).min(turn.stamp));
             }
         });
+        let has_later_run = |old: &Execution| {
+            let job = self.job(&old.job).filter(|it| it.created == old.job_created);
+            let job = job.filter(|it| it.spec.concurrency == Concurrency::Replace);
+            job.is_some_and(|job| self.open_of(job).any(|new| replaces(new, old)))
+        };
+        if self.runs.found().get(&id).is_some_and(|it| self.is_replaced(it, has_later_run)) {
+            self.mark_cancelled(id, REPLACED);
+        }
+    }
+
+    /// Returns whether a later run replaces a found execution, or a run that has called it.
+    pub(super) fn is_replaced(
+        &self,
+        found: &Execution,
+        has_later_run: impl Fn(&Execution) -> bool,
+    ) -> bool {
+        self.level >= Level::REPLACED_LOSSES
+            && !found.course.step.as_ref().is_some_and(|it| it.is_lost_cleanup)
+            && self.with_callers(found).any(|it| it.backfill().is_none() && has_later_run(it))
     }
 
     /// Notes that the node of a lost execution is silent again, or does not know its result either.

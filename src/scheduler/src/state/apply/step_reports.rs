@@ -1,8 +1,8 @@
 //! What the start, the end and the late result of an execution of a step mean for its run.
 //!
 //! **Invariants**
-//! - The record of an ended run is remembered among the lost executions only while one of its
-//!   steps is, and never beside another round of it.
+//! - The record of an ended run is remembered among the lost executions only if one of its steps
+//!   or called runs is, and never beside another round of it.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::{Absence, Execution, ExecutionKind, Outcome, RunResult};
 use crate::model::run_status::{Group, JobStatus};
 use crate::model::run_values::{self, Values};
-use crate::model::workflow_run::{Attempt, Edition, FailureKind, Start, WorkflowRun};
+use crate::model::workflow_run::{Attempt, Edition, FailureKind, Part, Start, WorkflowRun};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::Wall;
@@ -187,12 +187,20 @@ impl State {
 
 /// Late results.
 impl State {
-    /// Remembers the record of a run that has ended, if the result of a lost step can change it.
+    /// Remembers the record of a run that has ended, if the result of a lost step can change it,
+    /// or a cancel has to find a lost run that it has called.
     pub(super) fn await_lost_steps(&mut self, execution: &Execution) {
         let Some(run) = &execution.course.workflow else { return };
         let lost =
             self.runs.lost_by_job().of(&execution.job).filter_map(|id| self.runs.lost().get(&id));
-        if !lost.filter(|it| it.run() == execution.id).any(|it| lacking_part(run, it).is_some()) {
+        let has_lost_step =
+            lost.filter(|it| it.run() == execution.id).any(|it| lacking_part(run, it).is_some());
+        let is_lost_call = |it: &Part| it.called.is_some() && it.is_lost();
+        let has_lost_call = self.level >= Level::REPLACED_LOSSES
+            && run.iter().any(|(_, it)| it.parts.iter().any(is_lost_call))
+            && (self.runs.lost().range(execution.id..))
+                .any(|(_, it)| it.caller().is_some_and(|it| it.run == execution.id));
+        if !(has_lost_step || has_lost_call) {
             return;
         }
         let (outcome, reason, output) = (Outcome::Lost, String::new(), Arc::from(""));

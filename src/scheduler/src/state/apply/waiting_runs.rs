@@ -29,6 +29,9 @@ use crate::state::level::Level;
 use crate::state::queries::absences::AbsentNodes;
 use crate::time::Wall;
 
+/// The reason of a cancel by `concurrency: replace`.
+pub(super) const REPLACED: &str = "a later run of the job replaces it";
+
 /// Returns the position of an execution in its run, if `at_once` lets only some of the `targets`
 /// run at the same time.
 pub(super) fn in_turn(job: &Job, place: u32, targets: &[Target]) -> Option<InTurn> {
@@ -46,12 +49,27 @@ impl State {
         rerun_for: Option<Wall>,
     ) -> Admission {
         let admission = AdmissionView::new(self, turn.stamp).admit(job, rerun_for);
+        if job.spec.concurrency == Concurrency::Replace && !matches!(admission, Admission::Skip(_))
+        {
+            self.cancel_found_calls(job, rerun_for);
+        }
         if admission != Admission::ReplaceEarlier {
             return admission;
         }
-        self.cancel_all(turn, job, "a later run of the job replaces it");
+        self.cancel_all(turn, job, REPLACED);
         // The cancelled runs may still run, and other limits still apply, so it is checked again.
         AdmissionView::new(self, turn.stamp).admit_replacement(job)
+    }
+
+    /// Cancels the found executions of runs that earlier runs of a job have called.
+    fn cancel_found_calls(&mut self, job: &Job, rerun_for: Option<Wall>) {
+        let is_earlier = |it: &Execution| {
+            (&it.job, it.job_created) == (&job.spec.name, job.created)
+                && rerun_for.is_none_or(|time| it.time() <= time)
+        };
+        let called = self.found().filter(|it| it.job != job.spec.name && it.caller().is_some());
+        let replaced = called.filter(|it| self.is_replaced(it, is_earlier)).map(|it| it.id);
+        Vec::from_iter(replaced).into_iter().for_each(|id| self.mark_cancelled(id, REPLACED));
     }
 
     /// Returns whether a new run is the only waiting one of a job with `concurrency: replace`. It

@@ -10,6 +10,7 @@ use crate::model::execution::{Execution, Target};
 use crate::model::job::{Job, JobSpec};
 use crate::model::node_tags::node_count;
 use crate::model::nodes::KnownNode;
+use crate::model::options::steps::{CALL_DEPTH_MAX, StepRunOn};
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::capacity::limits::OPEN_PER_JOB_MAX;
@@ -73,6 +74,33 @@ impl State {
     pub fn unreported_of(&self, job: &Job) -> impl Iterator<Item = &Arc<Execution>> {
         let (ids, created) = (self.runs.lost_by_job().of(&job.spec.name), job.created);
         ids.filter_map(|id| self.unreported(id)).filter(move |it| it.job_created == created)
+    }
+
+    /// Returns the lost executions that a cancel of `run` reaches: its own, and those of the runs
+    /// that it has called, directly or not.
+    pub fn unreported_below(&self, run: ExecutionId) -> impl Iterator<Item = &Arc<Execution>> {
+        let later = self.runs.lost().range(run..).map(|(_, it)| it);
+        later
+            .filter(|it| it.course.absence.is_some())
+            .filter(move |it| self.with_callers(it).any(|it| it.run() == run))
+    }
+
+    /// Returns an execution, and then the open or lost runs that have called it. A cancel spares
+    /// the cleanup of a run, so the list ends at a call by a step with `run_on: always`.
+    pub(crate) fn with_callers<'a>(
+        &'a self,
+        execution: &'a Execution,
+    ) -> impl Iterator<Item = &'a Execution> {
+        let caller = |called: &&Execution| {
+            let id = called.caller()?.run;
+            let caller = self.open_execution(id).or_else(|| self.runs.lost().get(&id))?;
+            let is_cleanup = caller.course.workflow.as_ref()?.iter().any(|(step, it)| {
+                step.run_on == StepRunOn::Always
+                    && it.parts.iter().any(|it| it.called == Some(called.run()))
+            });
+            (!is_cleanup).then_some(&**caller)
+        };
+        std::iter::successors(Some(execution), caller).take(CALL_DEPTH_MAX + 1)
     }
 
     pub(crate) fn unreported(&self, id: ExecutionId) -> Option<&Arc<Execution>> {

@@ -166,6 +166,66 @@ fn cancel_and_timeout_let_the_called_run_clean_up_first() {
     assert_eq!(cluster.outcome(run), "cancelled: failed blocked");
 }
 
+/// Returns a cluster whose job has `steps`, and a process that is lost because its node is silent.
+fn silent_process(policy: &str, steps: &Value) -> (Cluster, ExecutionId, ExecutionId) {
+    let tags = json!({ "dc": "1:1" });
+    let mut cluster = Cluster::new(json!({ "name": "inner", "tags": tags }));
+    cluster.put(json!({ "name": "middle", "steps": [call("inner")] }));
+    let mut job = json!({ "concurrency": policy, "tags": tags });
+    if !steps.is_null() {
+        job["steps"] = steps.clone();
+    }
+    cluster.put(job);
+    let run = cluster.run();
+    let execution = cluster.running.remove(0).0.execution;
+    let result = RunResult::new(Outcome::Lost, "its node did not answer for 60 s".to_owned());
+    cluster.apply(Command::Finished { execution, result });
+    assert_eq!(cluster.row(run).outcome, Outcome::Lost);
+    (cluster, run, execution)
+}
+
+fn runs_on(cluster: &Cluster, execution: ExecutionId) -> bool {
+    cluster.bench.state.live_execution(execution).is_some_and(|it| it.course.cancelled.is_none())
+}
+
+#[test]
+fn replace_ends_a_lost_process_that_turns_up_before_or_after_the_next_run() {
+    let shapes =
+        [Value::Null, json!([{ "name": "own" }]), json!([call("inner")]), json!([call("middle")])];
+    for (steps, policy) in shapes.iter().flat_map(|it| [(it, "replace"), (it, "allow")]) {
+        for is_found_first in [false, true] {
+            let (mut cluster, run, execution) = silent_process(policy, steps);
+            let reached = cluster.bench.state.unreported_below(run).map(|it| it.id);
+            assert_eq!(Vec::from_iter(reached), [execution], "{steps}");
+            let found = Command::Started { execution, at: cluster.bench.now.wall };
+            if is_found_first {
+                cluster.apply(found.clone());
+                assert!(runs_on(&cluster, execution), "{steps}");
+            }
+            cluster.run();
+            cluster.apply(found);
+            let runs_on = runs_on(&cluster, execution);
+            assert_eq!(runs_on, policy == "allow", "{steps} {policy} {is_found_first}");
+        }
+    }
+}
+
+#[test]
+fn replace_spares_a_lost_run_that_a_cleanup_has_called() {
+    let mut cleanup = call("inner");
+    cleanup["run_on"] = json!("always");
+    let mut cluster = Cluster::new(json!({ "name": "inner", "tags": { "dc": "1:1" } }));
+    cluster.put(json!({ "concurrency": "replace", "steps": [{ "name": "work" }, cleanup] }));
+    cluster.run();
+    cluster.succeed("work");
+    let execution = cluster.running.remove(0).0.execution;
+    let result = RunResult::new(Outcome::Lost, "its node did not answer for 60 s".to_owned());
+    cluster.apply(Command::Finished { execution, result });
+    cluster.run();
+    cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
+    assert!(runs_on(&cluster, execution));
+}
+
 #[test]
 fn call_fails_for_a_job_that_is_missing_disabled_more_trusted_deleted_or_too_deep() {
     let mut cluster = Cluster::new(json!({ "confined": true, "steps": [call("j0")] }));
