@@ -105,6 +105,9 @@ pub(crate) async fn time(
             past.has_record(*time) || !(job.spec.is_child() || (period.0..=period.1).contains(time))
         });
         let period = recorded.map_or(period, |(_, time)| (*time, *time));
+        if period.0 > asked.begun.max(view.state.last_stamp()) {
+            return Err(ApiError::BadRequest("this time has not come yet".to_owned()));
+        }
         let planner =
             missing_work::read_history(&asked, &view.state, Selection::for_mark(&name, period))
                 .await?;

@@ -172,6 +172,6 @@ fn why_none_is_missing(times: &Times, job: &JobName) -> &'static str {
     } else if has(Verdict::Disabled) {
         "the job was disabled then"
     } else {
-        "the job was not scheduled then"
+        "the job was not scheduled then, and no run for that time has failed"
     }
 }
