@@ -114,6 +114,9 @@ fn a_child_is_repaired_alone_and_never_gets_an_empty_result() {
     let warning = nights.check(mark, 0, &[]);
     let advice = warning.split_once("use cronclave ").expect("it warns").1;
     nights.check(advice.trim(), 0, &["load b.csv"]);
+
+    let refusal = nights.check("job mark-done fetch --for 2200-01-01 --note early", 1, &[]);
+    assert!(refusal.contains("this time has not come yet"), "{refusal}");
 }
 
 #[test]

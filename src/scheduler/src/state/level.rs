@@ -338,7 +338,7 @@ impl Level {
     pub(super) const SHORT_PAUSES: Self = Self(12);
 
     /// The first level at which `replace` cancels a lost execution that turns up beside a later
-    /// run, also one of a called job.
+    /// run, and at which every kind of cancel reaches the lost executions of called jobs.
     pub(super) const REPLACED_LOSSES: Self = Self(12);
 
     /// The newest level that this version supports.

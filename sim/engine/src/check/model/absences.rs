@@ -1,7 +1,7 @@
 //! Nodes that are or were away, in the reference model.
 //!
 //! The model takes from the product which absent nodes a run waits for, which lost executions are
-//! live or replaced, and when one starts late. The checkers `runs` and `service` judge that.
+//! live or cancelled, and when one starts late. The checkers `runs` and `service` judge that.
 
 use std::sync::Arc;
 
@@ -66,13 +66,14 @@ impl Model {
         }
         let actual = Arc::clone(&self.actual);
         let (before, after) = (&actual.before, &actual.after);
-        for found in after.found() {
-            let (id, is_call) = (found.id, found.caller().is_some());
-            let is_new = before.live_execution(id).is_none();
-            let reason = found.course.cancelled.iter().filter(|_| is_new || is_call);
-            reason.for_each(|it| self.executions.cancel(id, it));
-            self.unreported.extend(is_new.then_some(id));
-            let mut shares = if is_new { self.shares_of(found) } else { Vec::new() };
+        let lost = self.unreported.iter().filter_map(|id| after.cancellable(*id));
+        for call in lost.filter(|it| it.caller().is_some()) {
+            call.course.cancelled.iter().for_each(|it| self.executions.cancel(call.id, it));
+        }
+        for found in after.found().filter(|it| before.live_execution(it.id).is_none()) {
+            found.course.cancelled.iter().for_each(|it| self.executions.cancel(found.id, it));
+            self.unreported.insert(found.id);
+            let mut shares = self.shares_of(found);
             shares.retain(|(run, _)| !self.rules.counts(*run));
             shares.iter().for_each(|(run, spec)| self.rules.begin_run(spec, *run));
         }
@@ -90,9 +91,8 @@ impl Model {
         } else if let Command::Started { execution, at } = command {
             self.executions.note_start(*execution, *at, context.stamp);
         } else if let Command::Place(placements) = command {
-            let is_late =
-                |id: &ExecutionId| before.live_execution(*id).is_none_or(|it| it.awaits_node());
-            let late = placements.iter().map(|it| it.execution).filter(is_late);
+            let is_late = |id| before.live_execution(id).is_none_or(|it| it.awaits_node());
+            let late = placements.iter().map(|it| it.execution).filter(|id| is_late(*id));
             let late = late.filter_map(|id| after.live_execution(id));
             for execution in late.filter(|it| !it.awaits_node()) {
                 self.executions.start_late(execution, context.stamp);

@@ -22,6 +22,11 @@ use crate::state::command::{LinkDecision, Placement};
 use crate::state::command_result::Fate;
 use crate::state::level::Level;
 
+/// Returns why a called run is cancelled, if `run` has called it and was stopped for `reason`.
+fn stopped_caller(run: ExecutionId, reason: &str) -> String {
+    format!("run {run}, which called it, was stopped: {reason}")
+}
+
 impl State {
     /// Carries out the leader's decision about `step`.
     pub(super) fn decide_link(&mut self, turn: &mut Turn, step: &Execution, placement: &Placement) {
@@ -139,8 +144,20 @@ impl State {
             it.course.cancelled.get_or_insert_with(|| reason.to_owned());
         });
         let is_second = self.workflow_run(step.run()).is_some_and(|it| it.cancels > 1);
-        let reason = format!("run {}, which called it, was stopped: {reason}", step.run());
-        self.cancel_called(turn, called, is_second, &reason);
+        self.cancel_called(turn, called, is_second, &stopped_caller(step.run(), reason));
+    }
+
+    /// Cancels the lost executions of the runs that a stopped run has called. The steps that made
+    /// these calls may have ended long ago.
+    pub(super) fn cancel_lost_calls(&mut self, run: ExecutionId, is_second: bool, reason: &str) {
+        if self.level < Level::REPLACED_LOSSES {
+            return;
+        }
+        let is_cleanup = |it: &Execution| it.course.step.iter().any(|it| it.is_lost_cleanup);
+        let called = self.unreported_below(run).filter(|it| it.run() != run);
+        let ids: Vec<_> =
+            called.filter(|it| is_second || !is_cleanup(it)).map(|it| it.id).collect();
+        ids.into_iter().for_each(|id| self.mark_cancelled(id, &stopped_caller(run, reason)));
     }
 
     fn cancel_called(&mut self, turn: &mut Turn, run: ExecutionId, is_second: bool, reason: &str) {

@@ -178,6 +178,7 @@ impl State {
         for execution in rows {
             self.cancel_row(turn, &execution, reason);
         }
+        self.cancel_lost_calls(execution.id, is_second, reason);
     }
 
     /// Opens a run that has ended for another round.

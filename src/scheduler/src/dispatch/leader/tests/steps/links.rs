@@ -5,6 +5,8 @@ use crate::model::backfill::{BackfillOptions, BackfillStatus};
 use crate::model::options::steps::CALL_DEPTH_MAX;
 use crate::planning::backfills;
 
+const SILENCE: &str = "its node did not answer for 60 s";
+
 pub(super) fn call(job: &str) -> Value {
     json!({ "name": "call", "executor": "job", "executor_config": { "job": job } })
 }
@@ -178,7 +180,7 @@ fn silent_process(policy: &str, steps: &Value) -> (Cluster, ExecutionId, Executi
     cluster.put(job);
     let run = cluster.run();
     let execution = cluster.running.remove(0).0.execution;
-    let result = RunResult::new(Outcome::Lost, "its node did not answer for 60 s".to_owned());
+    let result = RunResult::new(Outcome::Lost, SILENCE.to_owned());
     cluster.apply(Command::Finished { execution, result });
     assert_eq!(cluster.row(run).outcome, Outcome::Lost);
     (cluster, run, execution)
@@ -211,6 +213,31 @@ fn replace_ends_a_lost_process_that_turns_up_before_or_after_the_next_run() {
 }
 
 #[test]
+fn timeout_and_cancel_of_a_workflow_end_the_lost_process_of_a_call_that_has_ended() {
+    let cases = [("inner", "success"), ("middle", "success"), ("inner", "always")];
+    for ((callee, run_on), is_timeout) in cases.iter().flat_map(|it| [(*it, false), (*it, true)]) {
+        let mut cluster = Cluster::new(json!({ "name": "inner", "tags": { "dc": "1:1" } }));
+        cluster.put(json!({ "name": "middle", "steps": [call("inner")] }));
+        let mut step = call(callee);
+        step["run_on"] = json!(run_on);
+        let steps = json!([{ "name": "first" }, step, { "name": "other", "run_on": run_on }]);
+        cluster.put(json!({ "timeout": "1m", "steps": steps }));
+        let run = cluster.run();
+        cluster.succeed("first");
+        let execution = cluster.order("inner").0.execution;
+        cluster.end("inner", RunResult::new(Outcome::Lost, SILENCE.to_owned()));
+        assert_eq!(cluster.active(), "other");
+        if is_timeout {
+            cluster.pass(MINUTE);
+        } else {
+            cluster.cancel(run);
+        }
+        cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
+        assert_eq!(runs_on(&cluster, execution), run_on == "always", "{callee} {is_timeout}");
+    }
+}
+
+#[test]
 fn replace_spares_a_lost_run_that_a_cleanup_has_called() {
     let mut cleanup = call("inner");
     cleanup["run_on"] = json!("always");
@@ -219,7 +246,7 @@ fn replace_spares_a_lost_run_that_a_cleanup_has_called() {
     cluster.run();
     cluster.succeed("work");
     let execution = cluster.running.remove(0).0.execution;
-    let result = RunResult::new(Outcome::Lost, "its node did not answer for 60 s".to_owned());
+    let result = RunResult::new(Outcome::Lost, SILENCE.to_owned());
     cluster.apply(Command::Finished { execution, result });
     cluster.run();
     cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
