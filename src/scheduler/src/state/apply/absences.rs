@@ -163,10 +163,12 @@ impl State {
         });
     }
 
-    /// Forgets the lost executions of a job whose history is deleted, unless they may still run.
+    /// Forgets the lost executions of a job whose history is deleted, unless they or the runs
+    /// that they have called may still run.
     pub(super) fn forget_lost(&mut self, job: &JobName) {
         for id in self.runs.lost_by_job().of(job).collect::<Vec<_>>() {
-            if let Some(execution) = self.remove_lost(id).filter(|it| it.course.absence.is_some()) {
+            let Some(execution) = self.remove_lost(id) else { continue };
+            if execution.course.absence.is_some() || self.has_lost_call(&execution) {
                 self.store_lost(Arc::new(without_history(&execution)));
             }
         }

@@ -83,7 +83,10 @@ impl State {
         if self.level < Level::RECORDED_WORK {
             return followers;
         }
-        for execution in self.open().chain(self.runs.lost().values()) {
+        // No result can change a workflow that is remembered only as a caller.
+        let can_change =
+            |it: &&Arc<Execution>| it.course.workflow.is_none() || it.finished_at.is_some();
+        for execution in self.open().chain(self.runs.lost().values().filter(can_change)) {
             let request = execution.course.request.as_deref();
             if execution.course.step.is_some() {
                 continue;

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use super::execution_reports::book;
+use super::retries::without_history;
 use super::step_runs::result_of;
 use super::turn::Turn;
 use crate::id::{ExecutionId, NodeName};
@@ -196,15 +197,13 @@ impl State {
         let has_lost_step =
             lost.filter(|it| it.run() == execution.id).any(|it| lacking_part(run, it).is_some());
         let is_lost_call = |it: &Part| it.called.is_some() && it.is_lost();
-        let has_lost_call = self.level >= Level::REPLACED_LOSSES
-            && run.iter().any(|(_, it)| it.parts.iter().any(is_lost_call))
-            && (self.runs.lost().range(execution.id..))
-                .any(|(_, it)| it.caller().is_some_and(|it| it.run == execution.id));
-        if !(has_lost_step || has_lost_call) {
+        if !(has_lost_step || self.has_lost_call(execution)) {
             return;
         }
         let (outcome, reason, output) = (Outcome::Lost, String::new(), Arc::from(""));
-        self.store_lost(Arc::new(Execution { outcome, reason, output, ..execution.clone() }));
+        let record = Execution { outcome, reason, output, ..execution.clone() };
+        let is_lost = has_lost_step || run.iter().any(|(_, it)| it.parts.iter().any(is_lost_call));
+        self.store_lost(Arc::new(if is_lost { record } else { without_history(&record) }));
         let mut len = 0;
         let runs =
             self.runs.lost().values().rev().filter(|it| it.kind() == ExecutionKind::Workflow);
@@ -215,6 +214,16 @@ impl State {
         for id in beyond.map(|it| it.id).collect::<Vec<_>>() {
             self.remove_lost(id);
         }
+    }
+
+    /// Returns whether a run that a workflow has called may still go on at a node that is away.
+    pub(super) fn has_lost_call(&self, execution: &Execution) -> bool {
+        let mut steps = execution.course.workflow.iter().flat_map(|run| run.iter());
+        let may_run = |it: &Execution| it.course.absence.is_some() || it.course.workflow.is_some();
+        self.level >= Level::REPLACED_LOSSES
+            && steps.any(|(_, it)| it.parts.iter().any(|it| it.called.is_some()))
+            && (self.runs.lost().range(execution.id..))
+                .any(|(_, it)| may_run(it) && it.caller().is_some_and(|it| it.run == execution.id))
     }
 
     /// Returns the run of a lost execution, open or ended, and its part that still lacks that work.

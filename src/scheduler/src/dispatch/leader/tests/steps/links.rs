@@ -5,7 +5,7 @@ use crate::model::backfill::{BackfillOptions, BackfillStatus};
 use crate::model::options::steps::CALL_DEPTH_MAX;
 use crate::planning::backfills;
 
-const SILENCE: &str = "its node did not answer for 60 s";
+pub(super) const SILENCE: &str = "its node did not answer for 60 s";
 
 pub(super) fn call(job: &str) -> Value {
     json!({ "name": "call", "executor": "job", "executor_config": { "job": job } })
@@ -234,6 +234,32 @@ fn timeout_and_cancel_of_a_workflow_end_the_lost_process_of_a_call_that_has_ende
         }
         cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
         assert_eq!(runs_on(&cluster, execution), run_on == "always", "{callee} {is_timeout}");
+    }
+}
+
+#[test]
+fn replace_ends_a_lost_call_after_a_retry_and_without_the_history_of_its_callers() {
+    for (callee, retries) in [("inner", 0), ("inner", 1), ("middle", 0), ("middle", 1)] {
+        for is_cleared in [false, true] {
+            let inner = json!({ "name": "inner", "retries": retries, "tags": { "dc": "1:1" } });
+            let mut cluster = Cluster::new(inner);
+            cluster.put(json!({ "name": "middle", "steps": [call("inner")] }));
+            cluster.put(json!({ "concurrency": "replace", "steps": [call(callee)] }));
+            let run = cluster.run();
+            let execution = cluster.order("inner").0.execution;
+            cluster.end("inner", RunResult::new(Outcome::Lost, SILENCE.to_owned()));
+            if retries > 0 {
+                cluster.pass(MINUTE);
+                cluster.succeed("inner");
+                assert_eq!(cluster.row(run).outcome, Outcome::Succeeded);
+            }
+            for name in ["job", "middle"].map(job_name).into_iter().filter(|_| is_cleared) {
+                cluster.apply(Command::ForgetRuns { name });
+            }
+            cluster.run();
+            cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
+            assert!(!runs_on(&cluster, execution), "{callee} {retries} {is_cleared}");
+        }
     }
 }
 
