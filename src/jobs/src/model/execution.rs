@@ -195,6 +195,10 @@ pub struct ExecutionDetails {
     #[doc(hidden)]
     #[serde(default, rename = "survivor@2")]
     pub survivor: Option<Box<Survivor>>,
+    /// Whether it had a retry left when the data of a lost cluster ended.
+    #[doc(hidden)]
+    #[serde(default, rename = "had_retry_left@2")]
+    pub had_retry_left: bool,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use super::failing_jobs::note_node;
+use super::gaps::with_lost_retry;
 use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::model::execution::{Execution, OUTPUT_LEN_MAX, Outcome, RunResult};
@@ -89,7 +90,7 @@ impl State {
             known.filter(|it| it.course.step.is_some() || !result.results.is_empty());
         let kept = with_results.map(|execution| self.with_kept_results(execution, result));
         let kept =
-            known.and_then(|it| self.with_lost_retry(it, kept.as_ref().unwrap_or(result))).or(kept);
+            known.and_then(|it| with_lost_retry(it, kept.as_ref().unwrap_or(result))).or(kept);
         let result = match kept {
             // Older servers, which apply the same log, know no results.
             Some(_) if self.level < Level::STEPS => {

@@ -35,6 +35,19 @@ use crate::time::{TICK, Wall};
 /// The most recoveries and restores that are remembered while one of their jobs exists.
 const GAPS_MAX: usize = 1_000;
 
+/// Returns the result for a failure in doubt, if the lost cluster may have retried it. A cancel
+/// changes nothing about that: the lost cluster may not have had it.
+pub(super) fn with_lost_retry(execution: &Execution, result: &RunResult) -> Option<RunResult> {
+    let is_retried = execution.course.had_retry_left && result.outcome == Outcome::Failed;
+    is_retried.then(|| {
+        let reason = format!(
+            "it has failed ({}), and its retry may have run before the recovery",
+            result.reason
+        );
+        RunResult { outcome: Outcome::Lost, reason, ..result.clone() }
+    })
+}
+
 impl State {
     /// Begins the gap of a recovery. The server may be started much later.
     pub(super) fn begin_gap(&mut self, turn: &Turn) {
@@ -64,8 +77,8 @@ impl State {
             }
         }
         let open: Vec<_> = self.runs.open().keys().copied().collect();
-        for id in &open {
-            self.runs.edit(*id, |execution| execution.course.is_in_doubt = true);
+        for doubted in Vec::from_iter(self.open().map(|it| self.doubted(it))) {
+            self.runs.edit(doubted.id, |execution| *execution = doubted);
         }
         for id in open {
             if let Some(execution) = self.open_execution(id).cloned() {
@@ -292,30 +305,21 @@ impl State {
         }
     }
 
-    /// Returns the result for a failure in doubt, if the lost cluster may have retried it. A cancel
-    /// changes nothing about that: the lost cluster may not have had it.
-    pub(super) fn with_lost_retry(
-        &self,
-        execution: &Execution,
-        result: &RunResult,
-    ) -> Option<RunResult> {
-        let is_retried = execution.course.is_in_doubt
-            && result.outcome == Outcome::Failed
-            && execution.attempt <= self.job_of(execution)?.spec.retries;
-        (is_retried && self.level >= Level::RECORDED_WORK).then(|| {
-            let reason = format!(
-                "it has failed ({}), and its retry may have run before the recovery",
-                result.reason
-            );
-            RunResult { outcome: Outcome::Lost, reason, ..result.clone() }
-        })
+    /// Marks an execution as in doubt. Whether it has a retry left is noted now, because its job
+    /// can change and its run can end before its result arrives.
+    fn doubted(&self, execution: &Execution) -> Execution {
+        let mut doubted = execution.clone();
+        doubted.course.is_in_doubt = true;
+        doubted.course.had_retry_left |= self.level >= Level::RECORDED_WORK
+            && self.job_of(execution).is_some_and(|job| execution.attempt <= job.spec.retries);
+        doubted
     }
 
     /// Keeps lost executions from starting late, and their late results from starting others.
     fn doubt_lost(&mut self) {
-        for mut execution in self.runs.lost().values().cloned().collect::<Vec<_>>() {
+        for execution in Vec::from_iter(self.runs.lost().values().map(|it| self.doubted(it))) {
+            let mut execution = Arc::new(execution);
             let Execution { course: details, outcome, .. } = Arc::make_mut(&mut execution);
-            details.is_in_doubt = true;
             if details.absence == Some(Absence::Silent) {
                 details.absence = Some(Absence::Replaced);
             }

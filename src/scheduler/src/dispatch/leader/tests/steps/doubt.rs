@@ -1,6 +1,6 @@
 //! Tests of the work that a lost cluster may have done after the end of the data.
 
-use super::links::call;
+use super::links::{SILENCE, call};
 use super::missing_work::{COMMANDS, NIGHT, decision};
 use super::reruns::{HOUR, child, daily, night};
 use super::*;
@@ -173,6 +173,36 @@ fn repair_without_steps_that_has_waited_is_lost() {
     cluster.fail("job");
     cluster.repair("run --for", time(NIGHT), false).unwrap();
     assert_eq!(cluster.active(), "job");
+}
+
+#[test]
+fn doubt_about_a_retry_outlasts_an_edit_a_late_result_and_a_repeated_one() {
+    let (silence, failure) = (
+        RunResult::new(Outcome::Lost, SILENCE.to_owned()),
+        RunResult::new(Outcome::Failed, "exit code 1".to_owned()),
+    );
+    let reports = [vec![&failure], vec![&silence, &failure], vec![&failure, &failure]];
+    for (has_steps, results) in reports.iter().flat_map(|it| [(false, it), (true, it)]) {
+        for (before, after) in [(1, 1), (1, 0), (0, 1)] {
+            let mut job = daily("job", 13);
+            if has_steps {
+                job["steps"] = json!([{ "name": "job" }]);
+            }
+            job["retries"] = json!(before);
+            let mut cluster = night(&[job.clone()]);
+            let execution = cluster.order("job").0.execution;
+            cluster.recover(HOUR);
+            job["retries"] = json!(after);
+            cluster.put(job);
+            cluster.running.clear();
+            for result in results {
+                cluster.apply(Command::Finished { execution, result: RunResult::clone(result) });
+            }
+            cluster.repair("run --for", time(NIGHT), false);
+            let case = format!("{has_steps} {before} {after} {results:?}");
+            assert_eq!(cluster.active(), if before == 0 { "job" } else { "" }, "{case}");
+        }
+    }
 }
 
 #[test]
