@@ -67,8 +67,9 @@ impl Model {
         let actual = Arc::clone(&self.actual);
         let (before, after) = (&actual.before, &actual.after);
         let lost = self.unreported.iter().filter_map(|id| after.cancellable(*id));
-        for call in lost.filter(|it| it.caller().is_some()) {
-            call.course.cancelled.iter().for_each(|it| self.executions.cancel(call.id, it));
+        let is_open = |run| [before, after].map(|state| state.open_execution(run).is_some());
+        for it in lost.filter(|it| it.caller().is_some() || is_open(it.run()) == [false, true]) {
+            it.course.cancelled.iter().for_each(|reason| self.executions.cancel(it.id, reason));
         }
         for found in after.found().filter(|it| before.live_execution(it.id).is_none()) {
             found.course.cancelled.iter().for_each(|it| self.executions.cancel(found.id, it));
@@ -94,9 +95,8 @@ impl Model {
             let is_late = |id| before.live_execution(id).is_none_or(|it| it.awaits_node());
             let late = placements.iter().map(|it| it.execution).filter(|id| is_late(*id));
             let late = late.filter_map(|id| after.live_execution(id));
-            for execution in late.filter(|it| !it.awaits_node()) {
-                self.executions.start_late(execution, context.stamp);
-            }
+            let started = late.filter(|it| !it.awaits_node());
+            started.for_each(|it| self.executions.start_late(it, context.stamp));
         }
     }
 }

@@ -91,6 +91,17 @@ impl State {
             && self.with_callers(found).any(|it| it.backfill().is_none() && has_later_run(it))
     }
 
+    /// Cancels the lost executions of a run that gets another round, if its job replaces runs. The
+    /// round keeps the id of the run, so it does not count as a later run when they turn up.
+    pub(super) fn replace_earlier_rounds(&mut self, job: &Job, run: ExecutionId) {
+        if self.level < Level::REPLACED_LOSSES || job.spec.concurrency != Concurrency::Replace {
+            return;
+        }
+        let is_cleanup = |it: &Execution| it.course.step.iter().any(|it| it.is_lost_cleanup);
+        self.cancel_lost_of(job, |it| it.run() == run && !is_cleanup(it), REPLACED);
+        self.cancel_lost_calls(run, false, REPLACED);
+    }
+
     /// Notes that the node of a lost execution is silent again, or does not know its result either.
     pub(super) fn lose_again(&mut self, id: ExecutionId, result: &RunResult) {
         self.edit_lost(id, |execution| {

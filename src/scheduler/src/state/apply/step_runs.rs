@@ -239,6 +239,9 @@ impl State {
             let is_paused = matches!(hold, Hold::Paused(_));
             return Err(if is_paused { Reject::JobIsPaused } else { Reject::RunIsActive });
         }
+        if !can_wait {
+            self.replace_earlier_rounds(&job, id);
+        }
         let mut next = turn.new_row(&job, id, execution.trigger, execution.due);
         (next.claimed_at, next.revision) = (execution.claimed_at, round.revision);
         (next.outcome, next.finished_at) = (Outcome::Waiting, None);

@@ -3,6 +3,7 @@
 use super::*;
 use crate::model::backfill::{BackfillOptions, BackfillStatus};
 use crate::model::options::steps::CALL_DEPTH_MAX;
+use crate::model::workflow_run::RepeatFrom;
 use crate::planning::backfills;
 
 pub(super) const SILENCE: &str = "its node did not answer for 60 s";
@@ -209,6 +210,19 @@ fn replace_ends_a_lost_process_that_turns_up_before_or_after_the_next_run() {
             let runs_on = runs_on(&cluster, execution);
             assert_eq!(runs_on, policy == "allow", "{steps} {policy} {is_found_first}");
         }
+    }
+}
+
+#[test]
+fn replace_ends_a_lost_process_that_turns_up_beside_a_rerun_of_its_workflow() {
+    let shapes = [json!([{ "name": "own" }]), json!([call("inner")]), json!([call("middle")])];
+    for (steps, policy) in shapes.iter().flat_map(|it| [(it, "replace"), (it, "allow")]) {
+        let (mut cluster, run, execution) = silent_process(policy, steps);
+        cluster.repeat(run, RepeatFrom::Failures, None);
+        cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
+        assert_eq!(runs_on(&cluster, execution), policy == "allow", "{steps} {policy}");
+        let again = cluster.running.last().unwrap().0.execution;
+        assert!(again != execution && runs_on(&cluster, again), "{steps} {policy}");
     }
 }
 
