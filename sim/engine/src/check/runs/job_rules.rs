@@ -58,6 +58,8 @@ pub(crate) struct JobRules {
     workflows: WorkflowRuns,
     /// Waiting executions that can start, and since when.
     free: BTreeMap<ExecutionId, Mono>,
+    /// For each waiting execution, how much later than in the model its pause may end.
+    jitters: BTreeMap<ExecutionId, Duration>,
     /// Open executions that were cancelled, and when.
     cancelled: BTreeMap<ExecutionId, Mono>,
     /// Pauses, each with the term in which it began.
@@ -72,6 +74,7 @@ impl JobRules {
             marks: Count::new("marks"),
             workflows: WorkflowRuns::new(),
             free: BTreeMap::new(),
+            jitters: BTreeMap::new(),
             cancelled: BTreeMap::new(),
             pauses: BTreeMap::new(),
         }
@@ -310,13 +313,12 @@ impl JobRules {
     }
 
     fn look_who_is_free(&mut self, at: Mono, model: &Model) {
-        if !model.executions.has_waiting() {
-            self.free.clear();
-            return;
-        }
+        self.jitters.retain(|id, _| model.executions.waiting(*id).is_some());
         self.free.retain(|id, _| model.executions.waiting(*id).is_some());
         for expected in model.executions.all_waiting() {
-            if expected.not_before <= model.last_stamp
+            let jitter =
+                *self.jitters.entry(expected.id).or_insert_with(|| jitter(model, expected));
+            if expected.not_before + jitter <= model.last_stamp
                 && model.blocker_of(expected).is_none()
                 && !awaits_lent_place(model, expected)
                 && !awaits_previous_time(model, expected)
@@ -418,6 +420,14 @@ impl JobRules {
         let counts = self.counts.iter().chain([&self.marks]).map(|count| count.verdict(judge));
         counts.chain([self.workflows.verdict(judge)])
     }
+}
+
+/// Returns by how much a retry that was just created may wait longer than in the model, which has
+/// the shortest pause. `retry_jitter` shortens a pause by up to half.
+fn jitter(model: &Model, expected: &ExpectedExecution) -> Duration {
+    let has_jitter = model.spec_of(expected).is_some_and(|spec| spec.rules().retry.has_jitter);
+    let least = expected.not_before.saturating_since(model.last_stamp);
+    if has_jitter && expected.attempt > 1 { least } else { Duration::ZERO }
 }
 
 /// Returns whether a node that can run a waiting execution is well.

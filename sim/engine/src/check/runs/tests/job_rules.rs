@@ -178,6 +178,29 @@ fn children_follow_the_runs_of_their_parents() {
 }
 
 #[test]
+fn a_retry_with_jitter_has_to_start_only_after_its_longest_pause() {
+    let mut log = Log::new();
+    let backoff = Some(Duration::from_secs(20));
+    let retry = Retry { backoff, has_jitter: true, on: RetryOn::Any, ..Retry::default() };
+    let spec = job("a", Concurrency::Allow, Rules { retry, ..Rules::default() });
+    log.put(&JobSpec { retries: 1, ..spec });
+    let run = log.run("a");
+    log.end(run, Outcome::Failed);
+    let mut availability = Availability::default();
+    let profile = crate::check::observations::NodeProfile {
+        name: target(1).name,
+        is_server: true,
+        tags: BTreeMap::new(),
+    };
+    availability.on_boot(log.judge.at, 1, id(1), &profile);
+    for (secs, count) in [(19, 0), (1, 1)] {
+        log.pass(secs);
+        log.put(&job("b", Concurrency::Allow, Rules::default()));
+        assert_eq!(log.rules.placeable(&log.model, &availability, |_| true).count(), count);
+    }
+}
+
+#[test]
 fn a_child_that_is_lost_or_waits_for_ever_is_found() {
     let mut log = Log::new();
     log.put(&job("a", Concurrency::Allow, Rules::default()));
