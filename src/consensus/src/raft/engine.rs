@@ -538,14 +538,11 @@ impl<M: Machine> Engine<M> {
     /// Returns the term of the entry at `index` in the log as Raft sees it, durable or not; `None`
     /// if the entry does not exist or is purged.
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
-        // While a purge waits for a read of the log, openraft goes on and queues its writes. The
+        // While a change of the log waits for a read, openraft goes on and queues its writes. The
         // store then still has entries that a later leader has replaced.
-        let is_behind = self.store.is_vote_pending() || self.accepted_vote() != self.store.vote();
+        let stored = self.store.term_at(index)?;
         let committed = self.reading().and_then(|reading| reading.local_committed);
-        match committed.filter(|it| is_behind && it.index == index.0) {
-            Some(committed) => Some(term_of(&committed)),
-            None => self.store.term_at(index),
-        }
+        Some(committed.filter(|it| it.index == index.0).map_or(stored, |it| term_of(&it)))
     }
 
     /// Returns the replicated state as of [`Status::applied`].
