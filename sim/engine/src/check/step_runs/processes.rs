@@ -113,10 +113,11 @@ impl StepRuns {
             && let Some(given) = self.processes.given.get(&execution.id)
         {
             let kept = execution.course.results.as_deref().cloned().unwrap_or_default();
-            let run = self.records.get(&execution.run()).and_then(|it| it.course.workflow.as_ref());
-            let own = execution.course.step.as_ref().map(|it| &it.name);
-            let step = run.and_then(|run| run.iter().find(|it| Some(&it.0.name) == own));
-            // A step keeps only the results that it declares.
+            let step = execution.course.step.as_ref().and_then(|own| {
+                let round = self.runs.get(&own.run)?.rounds.get(&own.round)?;
+                round.iter().find(|it| it.0.name == own.name)
+            });
+            // A step keeps only the results that it declares in the round of the process.
             let mut given = given.clone();
             given.retain(|name, _| step.is_none_or(|it| it.0.results.keys().any(|it| it == name)));
             let wrong = (given != kept)
