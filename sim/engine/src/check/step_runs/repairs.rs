@@ -283,7 +283,7 @@ impl Repairs {
             let is_allowed = may_repeat
                 || it.origin.may_repeat
                 || is_asked_for
-                || (setup.allows_repeats && is_listed(it));
+                || (setup.allows_repeats && (is_listed(it) || has_other_params(&it.run)));
             (it.outcome == Outcome::Lost && !is_marked)
                 || (it.outcome == Outcome::Succeeded && !is_allowed)
         };
