@@ -107,6 +107,20 @@ pub(crate) fn waits_for_deleted(state: &State, id: ExecutionId) -> bool {
     })
 }
 
+/// Returns whether a lost execution still runs that an ended run of this job has called.
+pub(crate) fn has_found_call(state: &State, job: &JobName) -> bool {
+    state.job(job).is_some_and(|job| state.callers_of_found(job).next().is_some())
+}
+
+/// Returns whether a run that has not begun waits for such an execution, also of its own rounds.
+pub(crate) fn waits_for_found_call(state: &State, id: ExecutionId) -> bool {
+    let run = state.open_execution(id).filter(|it| it.begins_run() && !it.course.is_forced);
+    run.is_some_and(|run| {
+        state.job(&run.job).is_some_and(|job| job.spec.concurrency != Concurrency::Allow)
+            && (has_found_call(state, &run.job) || state.found_call(id).is_some())
+    })
+}
+
 /// Returns whether a job has this label: a key of its metadata, or a key with its value.
 pub(crate) fn has_label(spec: &JobSpec, label: &str) -> bool {
     spec.metadata.iter().any(|(key, value)| match label.split_once('=') {

@@ -83,9 +83,19 @@ pub struct Caller {
     pub depth: usize,
     /// The labels for whose limits the calling runs count. The called run shares their places.
     pub labels: Vec<String>,
+    /// The runs that lead to the call, nearest first, and whether a cancel of each reaches it. It
+    /// does not reach through a step with `run_on: always`.
+    #[doc(hidden)]
+    #[serde(default, rename = "chain@2")]
+    pub chain: Vec<(ExecutionId, bool)>,
 }
 
-constructor!(Caller { step: ExecutionId, run: ExecutionId, depth: usize, labels: Vec<String> });
+impl Caller {
+    #[doc(hidden)]
+    pub fn new(step: ExecutionId, run: ExecutionId, depth: usize, labels: Vec<String>) -> Self {
+        Self { step, run, depth, labels, chain: Vec::new() }
+    }
+}
 
 /// The decision of a person that a scheduled time is done.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

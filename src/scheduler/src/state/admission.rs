@@ -93,6 +93,7 @@ impl<'a> AdmissionView<'a> {
         if let Some(pause) = self.lasting_pause(&job.spec) {
             return Admission::Skip(pause);
         }
+        let mut active = self.state.live_of(job).chain(self.state.callers_of_found(job));
         match (job.spec.concurrency, self.open_run(job)) {
             (Concurrency::Allow, _) | (_, None) => self.admit_by_capacity(job),
             // The leader ends their wait now.
@@ -100,7 +101,7 @@ impl<'a> AdmissionView<'a> {
                 Admission::Wait(earlier)
             }
             // A regular run neither gives way to a backfill nor ends it.
-            (_, Some(earlier)) if self.state.live_of(job).all(|it| it.backfill().is_some()) => {
+            (_, Some(earlier)) if active.all(|it| it.backfill().is_some()) => {
                 Admission::Wait(earlier)
             }
             (_, Some(earlier)) if self.waits_by_time(job, rerun_for) => Admission::Wait(earlier),
@@ -113,7 +114,8 @@ impl<'a> AdmissionView<'a> {
     /// Returns whether a new run waits, because its policy would let a rerun cost a later run.
     fn waits_by_time(&self, job: &Job, rerun_for: Option<Wall>) -> bool {
         let open = self.state.open_of(job).filter(|it| it.course.step.is_none());
-        let mut runs = open.chain(self.state.found_of(job)).peekable();
+        let found = self.state.found_of(job).chain(self.state.callers_of_found(job));
+        let mut runs = open.chain(found).peekable();
         match (job.spec.concurrency, rerun_for) {
             _ if self.state.level() < Level::VERDICTS => false,
             (Concurrency::Forbid, None) => runs.peek().is_some() && runs.all(|it| it.is_rerun()),
@@ -418,8 +420,14 @@ impl AdmissionView<'_> {
     }
 
     fn open_run(&self, job: &Job) -> Option<Hold> {
-        let execution = self.state.live_of(job).next()?.id;
+        let own = self.state.live_of(job).next().map(|it| it.id);
+        let execution = own.or_else(|| self.found_call_of(job))?;
         Some(Hold::EarlierRun { policy: job.spec.concurrency, execution })
+    }
+
+    /// Returns a lost execution that still runs, of a job that an ended run of `job` has called.
+    fn found_call_of(&self, job: &Job) -> Option<ExecutionId> {
+        Some(self.state.found_call(self.state.callers_of_found(job).next()?.id)?.id)
     }
 
     /// Attempts of the same run do not hold each other back, and an earlier run comes before a
@@ -429,6 +437,13 @@ impl AdmissionView<'_> {
         let (state, policy) = (self.state, job.spec.concurrency);
         if policy == Concurrency::Allow {
             return None;
+        }
+        // A further round has the id of its run, so a call of that id is of an earlier round.
+        let of_own_run = || state.found_call(execution.id).map(|it| it.id);
+        if execution.begins_run()
+            && let Some(execution) = self.found_call_of(job).or_else(of_own_run)
+        {
+            return Some(Hold::EarlierRun { policy, execution });
         }
         let comes_first = |other: &&Arc<Execution>| {
             let is_waiting = other.phase() == Phase::Waiting;

@@ -18,6 +18,7 @@ use super::job::Job;
 use super::run_counts::Group;
 use super::state::Model;
 use super::steps::{EntryContext, GivenUp, Placed, RuleEffect, Step};
+use crate::check::terms::{has_found_call, waits_for_deleted, waits_for_found_call};
 
 /// The most open executions of a job. Further runs are skipped.
 pub(super) const OPEN_MAX: usize = 10_000;
@@ -186,9 +187,9 @@ impl Model {
     }
 
     fn is_busy(&self, name: &JobName) -> bool {
-        self.jobs.get(name).is_some_and(|job| {
-            self.executions.open_of(job).next().is_some() || self.found_of(job).next().is_some()
-        })
+        let Some(job) = self.jobs.get(name) else { return false };
+        let is_open = self.executions.open_of(job).next().is_some();
+        is_open || self.found_of(job).next().is_some() || has_found_call(&self.actual.after, name)
     }
 
     fn replace(&mut self, context: &mut EntryContext<'_>, name: &JobName) {
@@ -199,9 +200,8 @@ impl Model {
         let run_of = |id: &ExecutionId| self.executions.get(*id).map(|it| it.group);
         let is_active = |id: &&ExecutionId| earlier.iter().any(|it| run_of(it) == run_of(id));
         let absent = self.unreported.iter().filter(is_active).copied();
-        for id in self.found_of(job).map(|it| it.id).chain(absent).collect::<Vec<_>>() {
-            self.executions.cancel(id, "replaces it");
-        }
+        let lost = Vec::from_iter(self.found_of(job).map(|it| it.id).chain(absent));
+        lost.into_iter().for_each(|id| self.executions.cancel(id, "replaces it"));
         for id in earlier {
             self.cancel_row(context, id, "replaces it");
         }
@@ -222,7 +222,8 @@ impl Model {
         let copy = state.open_execution(ours.id).filter(|_| self.is_copied(ours.id));
         if self.executions.found_before(ours).is_some()
             || copy.is_some_and(|it| state.found_before(it).is_some())
-            || crate::check::terms::waits_for_deleted(state, ours.id)
+            || waits_for_deleted(state, ours.id)
+            || waits_for_found_call(state, ours.id)
         {
             return Some(Blocker::Busy);
         }
@@ -230,9 +231,8 @@ impl Model {
             return None;
         }
         let run = copy.map_or(ours.group, |it| it.run());
-        if job.spec.concurrency != Concurrency::Allow
-            && self.found_of(job).any(|it| it.run() != run || copy.is_some())
-        {
+        let mut others = self.found_of(job).filter(|it| it.run() != run || copy.is_some());
+        if job.spec.concurrency != Concurrency::Allow && others.next().is_some() {
             return Some(Blocker::Busy);
         }
         // All attempts of a run belong together.

@@ -366,6 +366,7 @@ impl<'a> Promise<'a> {
                 );
                 let is_beside_absence = job.is_some_and(|job| {
                     self.state.live_of(job).any(|it| it.course.absence.is_some())
+                        || self.state.callers_of_found(job).next().is_some()
                 });
                 self.may_refuse(Reject::RunIsActive, forbids && is_beside_absence);
                 let mut rounds = open().filter_map(|it| it.course.workflow.as_ref());
@@ -576,11 +577,12 @@ impl<'a> Promise<'a> {
             self.refusals
                 .extend((asked.is_hook && has_cause).then_some((reject, asked.id.is_empty())));
         }
-        let live = || self.state.open_of(job).chain(self.state.found_of(job));
+        let found = || self.state.found_of(job).chain(self.state.callers_of_found(job));
+        let live = || self.state.open_of(job).chain(found());
         let is_active = live().any(|it| it.backfill().is_none());
         // A run for the present waits for reruns.
         let open = self.state.open_of(job).filter(|it| it.course.step.is_none());
-        let mut runs = open.chain(self.state.found_of(job));
+        let mut runs = open.chain(found());
         let waits = asked.time.is_empty()
             && self.state.level() >= Level::VERDICTS
             && runs.all(|it| it.is_rerun());
@@ -640,10 +642,8 @@ impl<'a> Promise<'a> {
         let Some(round) = rest.round.as_ref().map(|it| Arc::clone(&it.round)) else { return false };
         self.may_refuse(Reject::JobNotFound, is_outdated);
         self.may_refuse(Reject::JobIsPaused, self.is_paused());
-        self.may_refuse(
-            Reject::RunIsActive,
-            self.job.is_some_and(|it| self.state.live_of(it).next().is_some()),
-        );
+        let runs = |job| self.state.live_of(job).chain(self.state.callers_of_found(job)).count();
+        self.may_refuse(Reject::RunIsActive, self.job.is_some_and(|job| runs(job) > 0));
         self.then("the next round is open", move |after, _| {
             after.state.waiting().any(|it| it.course.workflow.as_ref() == Some(&round))
         });

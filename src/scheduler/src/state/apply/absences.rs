@@ -23,18 +23,18 @@ use crate::id::{ExecutionId, JobName};
 use crate::model::absence::Absence;
 use crate::model::execution::{Execution, Outcome, RunResult, Target};
 use crate::model::job::{Concurrency, Job};
-use crate::model::options::steps::StepRunOn;
 use crate::state::State;
 use crate::state::admission::{AdmissionView, Reason};
 use crate::state::level::Level;
 use crate::state::queries::absences::AbsentNodes;
 use crate::time::Wall;
 
-/// Returns whether `new` is of a run that would have cancelled `old` if it had known of it.
+/// Returns whether `new` is of a later run that replaces `old`. Backfills and called runs wait
+/// instead, and are waited for, unless it is too late for that.
 fn replaces(new: &Execution, old: &Execution) -> bool {
-    let is_regular =
-        new.course.step.is_none() && new.backfill().is_none() && new.caller().is_none();
-    is_regular && !new.course.is_forced && new.group > old.run() && new.time() >= old.time()
+    let is_regular = new.backfill().is_none() && new.caller().is_none() && old.backfill().is_none();
+    let is_later = new.course.step.is_none() && new.group > old.run() && new.time() >= old.time();
+    is_later && !new.course.is_forced && (is_regular || new.outcome != Outcome::Waiting)
 }
 
 /// Lost executions.
@@ -49,9 +49,7 @@ impl State {
         lost.course.has_lease_ended = execution.course.lease.is_some();
         lost.course.absence = (is_silent && execution.node.is_some()).then_some(absence);
         if let Some(own) = lost.course.step.as_mut().filter(|_| is_silent) {
-            let step = self.workflow_run(own.run).and_then(|run| run.step(own.position));
-            let is_cleanup = step.is_some_and(|(step, _)| step.run_on == StepRunOn::Always);
-            Arc::make_mut(own).is_lost_cleanup = is_cleanup;
+            Arc::make_mut(own).is_lost_cleanup = self.is_cleanup_step(execution);
         }
         if self.job_of(execution).is_some() {
             self.store_lost(Arc::new(lost));
@@ -88,7 +86,7 @@ impl State {
     ) -> bool {
         self.level >= Level::REPLACED_LOSSES
             && !found.course.step.as_ref().is_some_and(|it| it.is_lost_cleanup)
-            && self.with_callers(found).any(|it| it.backfill().is_none() && has_later_run(it))
+            && self.with_callers(found).any(has_later_run)
     }
 
     /// Cancels the lost executions of a run that gets another round, if its job replaces runs. The
@@ -179,7 +177,7 @@ impl State {
     pub(super) fn forget_lost(&mut self, job: &JobName) {
         for id in self.runs.lost_by_job().of(job).collect::<Vec<_>>() {
             let Some(execution) = self.remove_lost(id) else { continue };
-            if execution.course.absence.is_some() || self.has_lost_call(&execution) {
+            if execution.course.absence.is_some() || self.has_lost_call(id) {
                 self.store_lost(Arc::new(without_history(&execution)));
             }
         }

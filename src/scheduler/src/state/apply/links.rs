@@ -14,7 +14,7 @@ use super::turn::{Cause, Turn};
 use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::{Execution, Outcome, RunResult, Trigger};
 use crate::model::job::Job;
-use crate::model::options::steps::CALL_DEPTH_MAX;
+use crate::model::options::steps::{CALL_DEPTH_MAX, StepRunOn};
 use crate::model::run_details::{Caller, LinkProgress, RunRequest};
 use crate::model::run_values::Values;
 use crate::state::State;
@@ -90,7 +90,21 @@ impl State {
         labels.extend(self.limits().held().get(&step.run()).into_iter().flat_map(|it| it.to_vec()));
         labels.extend(self.limits().yielded().get(&step.run()).into_iter().flatten().cloned());
         labels.extend_from_slice(step.lent_labels());
-        Ok((Arc::clone(job), Arc::new(Caller::new(step.id, step.run(), depth, labels))))
+        let mut caller = Caller::new(step.id, step.run(), depth, labels);
+        if self.level >= Level::REPLACED_LOSSES {
+            let is_work = !self.is_cleanup_step(step);
+            let above = step.caller().into_iter().flat_map(|it| &it.chain);
+            caller.chain.push((step.run(), is_work));
+            caller.chain.extend(above.map(|(run, is_reached)| (*run, is_work && *is_reached)));
+        }
+        Ok((Arc::clone(job), Arc::new(caller)))
+    }
+
+    /// Returns whether an open execution is of a step with `run_on: always`.
+    pub(super) fn is_cleanup_step(&self, execution: &Execution) -> bool {
+        let own = execution.course.step.as_ref();
+        let step = own.and_then(|own| self.workflow_run(own.run)?.step(own.position));
+        step.is_some_and(|(step, _)| step.run_on == StepRunOn::Always)
     }
 
     /// Creates the run that a step calls. It waits for pauses, limits and other runs of its job.

@@ -197,7 +197,7 @@ impl State {
         let has_lost_step =
             lost.filter(|it| it.run() == execution.id).any(|it| lacking_part(run, it).is_some());
         let is_lost_call = |it: &Part| it.called.is_some() && it.is_lost();
-        if !(has_lost_step || self.has_lost_call(execution)) {
+        if !(has_lost_step || self.has_lost_call(execution.id)) {
             return;
         }
         let (outcome, reason, output) = (Outcome::Lost, String::new(), Arc::from(""));
@@ -214,16 +214,6 @@ impl State {
         for id in beyond.map(|it| it.id).collect::<Vec<_>>() {
             self.remove_lost(id);
         }
-    }
-
-    /// Returns whether a run that a workflow has called may still go on at a node that is away.
-    pub(super) fn has_lost_call(&self, execution: &Execution) -> bool {
-        let mut steps = execution.course.workflow.iter().flat_map(|run| run.iter());
-        let may_run = |it: &Execution| it.course.absence.is_some() || it.course.workflow.is_some();
-        self.level >= Level::REPLACED_LOSSES
-            && steps.any(|(_, it)| it.parts.iter().any(|it| it.called.is_some()))
-            && (self.runs.lost().range(execution.id..))
-                .any(|(_, it)| may_run(it) && it.caller().is_some_and(|it| it.run == execution.id))
     }
 
     /// Returns the run of a lost execution, open or ended, and its part that still lacks that work.

@@ -210,7 +210,7 @@ impl State {
         Ok(Applied::Claimed(vec![Ok(rows)]))
     }
 
-    /// Opens the next round of a run. One that `can_wait` is never skipped, and replaces no run.
+    /// Opens the next round of a run. One that `can_wait` is never skipped, and replaces no other.
     pub(super) fn open_round(
         &mut self,
         turn: &mut Turn,
@@ -239,9 +239,7 @@ impl State {
             let is_paused = matches!(hold, Hold::Paused(_));
             return Err(if is_paused { Reject::JobIsPaused } else { Reject::RunIsActive });
         }
-        if !can_wait {
-            self.replace_earlier_rounds(&job, id);
-        }
+        self.replace_earlier_rounds(&job, id);
         let mut next = turn.new_row(&job, id, execution.trigger, execution.due);
         (next.claimed_at, next.revision) = (execution.claimed_at, round.revision);
         (next.outcome, next.finished_at) = (Outcome::Waiting, None);

@@ -65,6 +65,7 @@ impl State {
     fn cancel_found_calls(&mut self, job: &Job, rerun_for: Option<Wall>) {
         let is_earlier = |it: &Execution| {
             (&it.job, it.job_created) == (&job.spec.name, job.created)
+                && it.backfill().is_none()
                 && rerun_for.is_none_or(|time| it.time() <= time)
         };
         let called = self.found().filter(|it| it.job != job.spec.name && it.caller().is_some());

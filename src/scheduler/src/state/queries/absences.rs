@@ -10,7 +10,6 @@ use crate::model::execution::{Execution, Target};
 use crate::model::job::{Job, JobSpec};
 use crate::model::node_tags::node_count;
 use crate::model::nodes::KnownNode;
-use crate::model::options::steps::{CALL_DEPTH_MAX, StepRunOn};
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::capacity::limits::OPEN_PER_JOB_MAX;
@@ -34,6 +33,14 @@ impl AbsentNodes {
             [chosen, &self.awaited].concat().into()
         }
     }
+}
+
+fn chain_of(execution: &Execution) -> &[(ExecutionId, bool)] {
+    execution.caller().map_or(&[], |it| &it.chain)
+}
+
+fn is_called_by(execution: &Execution, run: ExecutionId) -> bool {
+    chain_of(execution).iter().any(|(it, _)| *it == run)
 }
 
 /// Lost executions.
@@ -82,25 +89,41 @@ impl State {
         let later = self.runs.lost().range(run..).map(|(_, it)| it);
         later
             .filter(|it| it.course.absence.is_some())
-            .filter(move |it| self.with_callers(it).any(|it| it.run() == run))
+            .filter(move |it| it.run() == run || chain_of(it).contains(&(run, true)))
     }
 
-    /// Returns an execution, and then the open or lost runs that have called it. A cancel spares
-    /// the cleanup of a run, so the list ends at a call by a step with `run_on: always`.
+    /// Returns an execution, and then the open or lost runs that have called it, as far as their
+    /// cancel reaches it.
     pub(crate) fn with_callers<'a>(
         &'a self,
         execution: &'a Execution,
     ) -> impl Iterator<Item = &'a Execution> {
-        let caller = |called: &&Execution| {
-            let id = called.caller()?.run;
-            let caller = self.open_execution(id).or_else(|| self.runs.lost().get(&id))?;
-            let is_cleanup = caller.course.workflow.as_ref()?.iter().any(|(step, it)| {
-                step.run_on == StepRunOn::Always
-                    && it.parts.iter().any(|it| it.called == Some(called.run()))
-            });
-            (!is_cleanup).then_some(&**caller)
-        };
-        std::iter::successors(Some(execution), caller).take(CALL_DEPTH_MAX + 1)
+        let runs = chain_of(execution).iter().filter(|(_, is_reached)| *is_reached);
+        let runs = runs
+            .filter_map(|(id, _)| self.open_execution(*id).or_else(|| self.runs.lost().get(id)));
+        std::iter::once(execution).chain(runs.map(|it| &**it))
+    }
+
+    /// Returns whether something that `run` has called may still go on at a node that is away.
+    pub(crate) fn has_lost_call(&self, run: ExecutionId) -> bool {
+        let mut later = self.runs.lost().range(run..).map(|(_, it)| it);
+        later.any(|it| it.course.absence.is_some() && is_called_by(it, run))
+    }
+
+    /// Returns a [found](Self::found) execution of a job that `run` has called, directly or not.
+    pub fn found_call(&self, run: ExecutionId) -> Option<&Arc<Execution>> {
+        self.runs.found().range(run..).map(|(_, it)| it).find(|it| is_called_by(it, run))
+    }
+
+    /// Returns the ended runs of a job that have a [`found_call`](Self::found_call). They count for
+    /// its `concurrency`.
+    pub fn callers_of_found(&self, job: &Job) -> impl Iterator<Item = &Arc<Execution>> {
+        let created = job.created;
+        let most = if self.runs.found().is_empty() { 0 } else { usize::MAX };
+        let ids = self.runs.lost_by_job().of(&job.spec.name).take(most);
+        ids.filter_map(|id| self.runs.lost().get(&id))
+            .filter(move |it| it.job_created == created && it.course.workflow.is_some())
+            .filter(|it| self.found_call(it.id).is_some())
     }
 
     pub(crate) fn unreported(&self, id: ExecutionId) -> Option<&Arc<Execution>> {

@@ -1,6 +1,7 @@
 //! Steps that run other jobs or wait for them, and `depends_on_past`.
 
 use super::*;
+use crate::dispatch::repeats::plan;
 use crate::model::backfill::{BackfillOptions, BackfillStatus};
 use crate::model::options::steps::CALL_DEPTH_MAX;
 use crate::model::workflow_run::RepeatFrom;
@@ -223,6 +224,65 @@ fn replace_ends_a_lost_process_that_turns_up_beside_a_rerun_of_its_workflow() {
         assert_eq!(runs_on(&cluster, execution), policy == "allow", "{steps} {policy}");
         let again = cluster.running.last().unwrap().0.execution;
         assert!(again != execution && runs_on(&cluster, again), "{steps} {policy}");
+    }
+}
+
+#[test]
+fn found_process_of_a_call_holds_back_the_next_run_and_the_rerun_of_its_workflow() {
+    for (callee, is_rerun) in [("inner", false), ("inner", true), ("middle", false)] {
+        for policy in ["allow", "forbid", "queue", "replace"] {
+            let (mut cluster, run, execution) = silent_process(policy, &json!([call(callee)]));
+            cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
+            if is_rerun {
+                let round = cluster.plan(run, RepeatFrom::Failures, None).unwrap();
+                assert_eq!(cluster.command(round).is_err(), policy == "forbid");
+            } else {
+                cluster.run();
+            }
+            let case = format!("{callee} {policy} {is_rerun}");
+            assert_eq!(cluster.running.len(), usize::from(policy == "allow"), "{case}");
+            let result = RunResult::new(Outcome::Failed, String::new());
+            cluster.apply(Command::Finished { execution, result });
+            assert_eq!(cluster.running.len(), usize::from(policy != "forbid"), "{case}");
+        }
+    }
+}
+
+#[test]
+fn workflow_reaches_a_lost_process_after_a_rerun_of_the_run_between_them() {
+    let (mut cluster, run, execution) = silent_process("replace", &json!([call("middle")]));
+    let middle = cluster.bench.state.cancellable(execution).unwrap().caller().unwrap().run;
+    let select = Select::One(middle);
+    let query = Query { job: job_name("middle"), open: Vec::new(), select };
+    let record = cluster.store.page(&query).unwrap().rows.remove(0);
+    let round = plan(&cluster.bench.state, &record, &RepeatFrom::Failures, None).unwrap();
+    cluster.command(RunCommand::Repeat(round)).unwrap();
+    cluster.succeed("inner");
+    let reached = cluster.bench.state.unreported_below(run).map(|it| it.id);
+    assert_eq!(Vec::from_iter(reached), [execution]);
+    cluster.run();
+    cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
+    assert!(!runs_on(&cluster, execution));
+}
+
+#[test]
+fn called_job_replaces_its_lost_process_when_its_caller_is_rerun() {
+    for steps in [Value::Null, json!([{ "name": "own" }])] {
+        let mut inner =
+            json!({ "name": "inner", "concurrency": "replace", "tags": { "dc": "1:1" } });
+        if !steps.is_null() {
+            inner["steps"] = steps.clone();
+        }
+        let mut cluster = Cluster::new(inner);
+        cluster.put(json!({ "steps": [call("inner")] }));
+        let run = cluster.run();
+        let execution = cluster.running.remove(0).0.execution;
+        let result = RunResult::new(Outcome::Lost, SILENCE.to_owned());
+        cluster.apply(Command::Finished { execution, result });
+        cluster.repeat(run, RepeatFrom::Failures, None);
+        assert_eq!(cluster.running.len(), 1, "{steps}");
+        cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
+        assert!(!runs_on(&cluster, execution), "{steps}");
     }
 }
 
