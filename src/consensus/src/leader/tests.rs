@@ -147,6 +147,26 @@ fn a_server_that_cannot_store_the_term_is_full_and_not_dead() {
 }
 
 #[test]
+fn no_vote_is_added_when_a_server_that_cannot_store_the_term_loses_its_session() {
+    let (mut cluster, mut changes) = healthy(4);
+    Arc::make_mut(&mut cluster.raft.voters).remove(&NodeId(4));
+    Arc::make_mut(&mut cluster.raft.learners).insert(NodeId(4));
+    cluster.raft.followers.remove(&NodeId(3));
+    cluster.server(3).disk_full = true;
+    for is_connected in [true, true, true, false] {
+        cluster.now = cluster.now + SECOND / 10;
+        let now = Some(cluster.now);
+        (cluster.server(3).is_connected, cluster.server(3).heard_at) = (is_connected, now);
+        cluster.raft.followers.values_mut().for_each(|it| it.acked = now);
+        assert_eq!(changes.review(&cluster, SECOND / 4).step, None, "{is_connected}");
+    }
+    cluster.server(3).disk_full = false;
+    cluster.server(3).is_connected = true;
+    cluster.raft.followers.entry(NodeId(3)).or_default().matched = cluster.raft.last;
+    assert!(matches!(cluster.steps(&mut changes)[..], [Step::Promote { id: NodeId(4), .. }]));
+}
+
+#[test]
 fn a_removed_server_is_added_again_only_after_a_restart() {
     let (mut cluster, mut changes) = healthy(3);
     cluster.server(3).boot = Some(Boot(1));

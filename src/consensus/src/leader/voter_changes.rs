@@ -301,8 +301,8 @@ impl VoterChanges {
             // A firewall can keep gossip from a server whose sessions work.
             let dead_since = dead_since.max(peer.disconnected_at.unwrap_or(Mono::ZERO));
             let acked = raft.followers.get(&id).and_then(|follower| follower.acked);
-            // With room again, it still has to store this leader's term before it can answer.
-            let is_full = peer.disk_full || (acked.is_none() && self.heard_full.contains_key(&id));
+            // With room again or without its session, it still has to store this leader's term.
+            let lacks_term = acked.is_none() && self.heard_full.contains_key(&id);
             Server {
                 id,
                 name: cluster.name_of(id),
@@ -310,7 +310,7 @@ impl VoterChanges {
                 role,
                 matched: raft.matched(id),
                 answered: answered(acked.max(self.heard_full.get(&id).copied()), self.since),
-                disk_full: is_full && peer.is_connected,
+                disk_full: lacks_term || (peer.disk_full && peer.is_connected),
                 health: if alive { Health::Alive } else { Health::Dead { since: dead_since } },
                 wish: self.wish_of(cluster, id),
             }
