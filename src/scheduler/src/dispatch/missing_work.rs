@@ -27,6 +27,7 @@ mod terms;
 mod work;
 
 pub use self::check::Repetition;
+pub(crate) use self::check::lost_rerun_of_call;
 #[doc(hidden)]
 pub use self::cleared_children::ClearedChildren;
 #[doc(hidden)]

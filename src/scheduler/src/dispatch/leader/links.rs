@@ -152,7 +152,17 @@ impl Leader {
         });
         let call = Ok(Some((LinkDecision::Call(params.clone()), String::new())));
         let can_continue = job.spec.is_workflow() || state.level() >= Level::MISSING_WORK;
-        let Some(id) = earlier.filter(|_| can_continue) else { return call };
+        let Some(id) = earlier.filter(|_| can_continue) else {
+            if !spares_lost(state, execution) {
+                return call;
+            }
+            let question = Question::LostRerun(execution.time(), execution.id.claim);
+            return match self.look_up(at, job, question, step) {
+                None => Ok(None),
+                Some((Answer::Error(why), _)) => Err(why),
+                Some(_) => call,
+            };
+        };
         let request =
             state.open_execution(execution.run()).and_then(|it| it.course.request.as_ref());
         let includes_lost = request.is_none_or(|it| !it.spares_lost);
@@ -215,6 +225,13 @@ impl Leader {
         };
         Ok(Some((decision, String::new())))
     }
+}
+
+/// Returns whether the run of a step, or one that has called it, is a rerun without `--lost`.
+fn spares_lost(state: &State, step: &Execution) -> bool {
+    let callers = step.caller().into_iter().flat_map(|it| &it.chain).map(|(run, _)| *run);
+    let mut runs = callers.chain([step.run()]).filter_map(|run| state.open_execution(run));
+    runs.any(|run| run.course.request.as_ref().is_some_and(|it| it.spares_lost))
 }
 
 /// Returns the end of a step whose called run was repaired meanwhile.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::{Leader, Step, wake_at};
 use crate::dispatch::awaited_runs::{Awaited, in_period, last_unskipped};
+use crate::dispatch::missing_work::lost_rerun_of_call;
 use crate::history::query::{Page, Query, Select};
 use crate::id::{ExecutionId, JobName, LogIndex, RequestId};
 
@@ -42,6 +43,9 @@ pub(super) enum Question {
     Period((Wall, Wall), Wall),
     /// The records of this called run for this time, as they are after this entry.
     Run(ExecutionId, Wall, LogIndex),
+    /// Whether a rerun of a called run for this time has lost work, as of this entry. If so, the
+    /// answer is an error.
+    LostRerun(Wall, LogIndex),
 }
 
 #[derive(Clone, Debug)]
@@ -51,7 +55,7 @@ pub(super) enum Answer {
     Run(Arc<TimeRecords>),
     /// The limits of the history may have deleted the run.
     Deleted,
-    /// The history could not be read, for this reason.
+    /// Why the run cannot go on, such as a history that could not be read.
     Error(String),
 }
 
@@ -83,6 +87,7 @@ impl Lookups {
             Question::Last((from, to), _) | Question::Period((from, to), _) => {
                 Select::Scheduled { from, to, after }
             }
+            Question::LostRerun(time, _) => Select::Scheduled { from: time, to: time, after },
             Question::Run(run, time, _) => {
                 let before =
                     ExecutionId { claim: LogIndex(run.claim.0.saturating_sub(1)), slot: 0 };
@@ -181,6 +186,13 @@ impl Leader {
                 let found = Accounts::since(run, pages, state.open_of(job));
                 found.map(|it| Answer::Run(Arc::new(it))).or(is_cut.then_some(Answer::Deleted))
             }
+            Question::LostRerun(time, _) => lost_rerun_of_call(pages, time).map(|run| {
+                Answer::Error(format!(
+                    "a rerun of job {} has lost work in run {run}, which may have had its effect: \
+                     check it, then add --lost",
+                    job.spec.name
+                ))
+            }),
         }
     }
 

@@ -10,10 +10,12 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::dispatch::repeats::recorded_round;
+use crate::history::query::Page;
 use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::{Execution, Outcome};
 use crate::model::options::steps::{Step, StepRunOn};
 use crate::model::workflow_run::{ItemKey, Part, RepeatFrom, StepStatus, WorkflowRun};
+use crate::time::Wall;
 use crate::verdict::MissingPiece;
 use crate::verdict::recorded::{TimeRecords, is_called};
 
@@ -279,6 +281,26 @@ fn lost_of(step: &str, key: &ItemKey, part: &Part) -> Vec<MissingPiece> {
         ..piece(step, key, node)
     };
     nodes.map(lost).collect()
+}
+
+/// Returns a run that a user has started for the work of a called run, and that has lost work. The
+/// record of the caller does not show that. A run that began afterwards has had the consent.
+pub(crate) fn lost_rerun_of_call(pages: &[Page], time: Wall) -> Option<ExecutionId> {
+    let records = pages.iter().flat_map(|it| &it.rows).map(|it| &**it);
+    let runs = Vec::from_iter(records.filter(|it| it.course.step.is_none() && it.time() == time));
+    let first_call = runs.iter().filter(|it| is_called(it)).map(|it| it.id).min()?;
+    let has_lost_work = |run: &Execution| match recorded_round(run) {
+        Some(round) => is_called(run) && !lost_pieces(&round).is_empty(),
+        None => run.outcome == Outcome::Lost && run.is_rerun() && run.id > first_call,
+    };
+    let is_followed = |run: &Execution| {
+        runs.iter().any(|other| match other.group == run.group {
+            true => other.course.after == Some(run.id) && other.outcome == Outcome::Succeeded,
+            false => other.id > run.id && Some(other.claimed_at) >= run.finished_at,
+        })
+    };
+    let by_hand = runs.iter().filter(|it| it.caller().is_none());
+    by_hand.filter(|it| has_lost_work(it) && !is_followed(it)).map(|it| it.group).max()
 }
 
 /// Returns the lost work of the runs that are still open, or that do not count for their time, for

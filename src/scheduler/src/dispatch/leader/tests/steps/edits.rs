@@ -223,6 +223,33 @@ fn whole_run_needs_consent_for_the_lost_work_of_a_run_with_other_values() {
 }
 
 #[test]
+fn new_call_needs_consent_for_what_a_rerun_of_the_earlier_called_run_has_lost() {
+    for (outcome, has_consent) in
+        [(Outcome::Lost, false), (Outcome::Lost, true), (Outcome::Failed, false)]
+    {
+        let mut cleanup = call("inner");
+        (cleanup["run_on"], cleanup["undoes"]) = (json!("always"), json!("work"));
+        let mut cluster = night(&[with_steps(json!([{ "name": "work" }, cleanup]))]);
+        cluster.put(json!({ "name": "inner", "steps": [{ "name": "own" }] }));
+        cluster.fail("work");
+        let own = cluster.order("own").0.execution;
+        let select = Select::One(cluster.bench.state.open_execution(own).unwrap().run());
+        cluster.fail("own");
+        let query = Query { job: job_name("inner"), open: Vec::new(), select };
+        let record = cluster.store.page(&query).unwrap().rows.remove(0);
+        let (state, from) = (&cluster.bench.state, RepeatFrom::Failures);
+        let round = crate::dispatch::repeats::plan(state, &record, &from, None).unwrap();
+        cluster.command(RunCommand::Repeat(round)).unwrap();
+        cluster.end("own", RunResult::new(outcome, String::new()));
+        cluster.pass(Duration::from_secs(1));
+        cluster.repair("run --for", time(NIGHT), has_consent).unwrap();
+        cluster.succeed("work");
+        let is_refused = outcome == Outcome::Lost && !has_consent;
+        assert_eq!(cluster.active(), if is_refused { "" } else { "own" }, "{outcome:?}");
+    }
+}
+
+#[test]
 fn work_that_is_lost_beside_a_newer_run_needs_consent() {
     for overlaps in [false, true] {
         let mut cluster = night(&[with_steps(json!([{ "name": "pay" }, { "name": "mail" }]))]);
