@@ -16,6 +16,9 @@ use cronclave_core::values;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::violations::{Count, Judge};
 
+/// The number of former schedules that a job remembers, by `docs/reference/limits.md`.
+const FORMERS_MAX: usize = 8;
+
 #[derive(Debug, Default)]
 pub(super) struct Periods {
     /// The last scheduled time of each job, unless times may have passed unnoticed since.
@@ -65,7 +68,14 @@ impl Periods {
                 self.expected.remove(&spec.name);
                 let is_ahead =
                     |job: &Job| is_steady(job) && job.next > Some(after.state.last_stamp());
-                if !both(&spec.name).is_some_and(|(old, new)| is_ahead(old) && is_ahead(new)) {
+                let is_known = |job: &Job| {
+                    let formers = job.recent.schedules.iter().filter(|it| !it.is_zone_only());
+                    let begins = Vec::from_iter(formers.map(|it| it.since));
+                    begins.len() < FORMERS_MAX || begins.first() < self.last.get(&spec.name)
+                };
+                let is_kept =
+                    |old: &Job, new: &Job| is_ahead(old) && is_ahead(new) && is_known(new);
+                if !both(&spec.name).is_some_and(|(old, new)| is_kept(old, new)) {
                     self.last.remove(&spec.name);
                 }
             }
