@@ -201,7 +201,7 @@ impl ClusterRules {
     fn recent_misfires(&self, stamp: Wall) -> impl Iterator<Item = Misfire> {
         let is_recent = move |change: (Wall, Mono)| {
             (change.0..=change.0 + UNDER_WAY_MAX).contains(&stamp)
-                || is_before_commit(stamp, change)
+                || is_before_commit(stamp, (change.0, change.1 + UNDER_WAY_MAX))
         };
         self.misfire_before.iter().rev().take_while(move |it| is_recent(it.1)).map(|it| it.0)
     }

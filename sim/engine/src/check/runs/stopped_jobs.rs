@@ -61,7 +61,9 @@ pub(super) fn check(
             skips.count == earlier.count + 1
                 && if skips.reported.is_some() { may && is_shown } else { !must }
         } else {
+            // An earlier success is written again if a detail of its record changes.
             record.outcome != Outcome::Succeeded
+                || record.finished_at < Some(after.state.last_stamp())
                 || record.job_created != new.created
                 || skips.is_none()
         };
