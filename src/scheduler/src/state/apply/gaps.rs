@@ -249,15 +249,17 @@ impl State {
 
     /// Stops the backfills, and adds the times that each job had still to run to `gap`.
     fn stop_backfills(&mut self, turn: &mut Turn, gap: &mut Gap) {
-        let running = self.backfills().filter(|it| it.status == BackfillStatus::Running);
-        for mut backfill in running.map(|it| Backfill::clone(it)).collect::<Vec<_>>() {
-            if self.level >= Level::RECORDED_WORK {
-                self.add_planned(&backfill, gap);
-                // That consent was not given for this loss.
-                backfill.plan.options.includes_lost = false;
+        let unended = self.backfills().filter(|it| !it.status.has_ended());
+        for mut backfill in unended.map(|it| Backfill::clone(it)).collect::<Vec<_>>() {
+            // That consent was not given for this loss. A paused backfill would use it when resumed.
+            backfill.plan.options.includes_lost &= self.level < Level::RECORDED_WORK;
+            if backfill.status == BackfillStatus::Running {
+                if self.level >= Level::RECORDED_WORK {
+                    self.add_planned(&backfill, gap);
+                }
+                backfill.stop("its next times may have run before the recovery".to_owned());
+                turn.backfills_to_advance.insert(backfill.plan.job.clone());
             }
-            backfill.stop("its next times may have run before the recovery".to_owned());
-            turn.backfills_to_advance.insert(backfill.plan.job.clone());
             self.flows.store_backfill(Arc::new(backfill));
         }
     }

@@ -258,6 +258,32 @@ fn remaining_times_of_a_backfill_need_consent_whatever_runs_them() {
 }
 
 #[test]
+fn paused_backfill_loses_its_consent_at_a_recovery() {
+    let (from, to) = (time(NIGHT) - HOUR * 24, time(NIGHT));
+    let mut cluster = night(&[daily("job", 13)]);
+    let lost = cluster.running.remove(0).0.execution;
+    let options = changed!(BackfillOptions::default(), from = from, to = to, includes_lost = true);
+    let plan = cluster.past((from, to)).backfill(options, None, cluster.bench.now.wall).unwrap();
+    cluster.command(RunCommand::Backfill(plan.runs)).unwrap();
+    let backfill = |it: &Cluster| Arc::clone(it.bench.state.backfill_of(&job_name("job")).unwrap());
+    let pause = BackfillChange::Pause;
+    cluster
+        .command(RunCommand::ChangeBackfill(job_name("job"), backfill(&cluster).id, pause))
+        .unwrap();
+    cluster.recover(HOUR);
+    let result = RunResult::new(Outcome::Lost, String::new());
+    cluster.apply(Command::Finished { execution: lost, result });
+    let (paused, now) = (backfill(&cluster), cluster.bench.now.wall);
+    let rest = |has_consent: bool| {
+        let mut options = paused.plan.options.clone();
+        options.includes_lost |= has_consent;
+        let plan = cluster.past((from, to)).backfill(options, Some(&paused), now);
+        plan.map_or(0, |it| it.runs.times.len())
+    };
+    assert_eq!((rest(false), rest(true)), (0, 1));
+}
+
+#[test]
 fn failed_nights_that_a_rerun_had_planned_need_consent() {
     let mut cluster = night(&[daily("job", 13)]);
     cluster.fail("job");
