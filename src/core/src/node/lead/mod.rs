@@ -407,8 +407,9 @@ impl Lead {
         }
         leading.wake = Some(leading.look_at);
         self.become_fresh(context);
-        // This writes nothing and needs no wall clock, so it goes on when the rest cannot.
+        // These write nothing and need no wall clock, so they go on when the rest cannot.
         self.grant_leases(context);
+        self.end_silences(context);
         let Some(wall) = self.cluster_now(context) else { return false };
         if context.storage.full().is_some() {
             if looks_around {

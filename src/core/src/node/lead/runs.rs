@@ -96,6 +96,13 @@ impl Lead {
         }
     }
 
+    /// Tells the leader which nodes are connected, also while it starts no runs.
+    pub(super) fn end_silences(&mut self, context: &Context<'_>) {
+        if let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading {
+            leader.end_silences(&self.nodes.of(context));
+        }
+    }
+
     /// Claims the runs that are due, assigns the open ones to nodes, and sends orders and
     /// notifications. `wall` is the cluster's clock.
     pub(super) fn dispatch(&mut self, context: &Context<'_>, wall: Wall) {

@@ -90,6 +90,17 @@ impl Leader {
         self.heard.insert(execution, now);
     }
 
+    /// Notes which nodes have a session, because only an unbroken silence makes executions lost. A
+    /// step does this too, but a leader can go without steps for a long time.
+    #[doc(hidden)]
+    pub fn end_silences(&mut self, nodes: &[NodeView]) {
+        if !self.silent_since.is_empty() {
+            for node in nodes.iter().filter(|it| it.session.is_some()) {
+                self.silent_since.remove(&node.id);
+            }
+        }
+    }
+
     pub(super) fn order_open(
         &mut self,
         now: Now,
@@ -100,8 +111,7 @@ impl Leader {
         let sessions = nodes.iter().filter_map(|node| Some((node.id, (node.session?, node))));
         let view = AdmissionView::new(state, now.wall);
         let pass = &mut Pass { nodes, sessions: sessions.collect(), view };
-        // Only an unbroken silence makes executions lost.
-        self.silent_since.retain(|node, _| !pass.sessions.contains_key(node));
+        self.end_silences(nodes);
         // A waiting execution keeps its old id when it gets a node, so the scan of new ids below
         // would not find it.
         self.order_scan.placing.extend(step.placements.iter().map(|it| it.execution));

@@ -145,17 +145,21 @@ fn the_silence_of_a_node_is_counted_anew_after_it_has_answered() {
     bench.claim();
     let session = bench.nodes[0].session;
     let lost_after = Patience::default().lost_after;
-    for _ in 0..2 {
+    for takes_steps in [true, false] {
         bench.nodes[0].session = None;
         let step = bench.step();
         assert_eq!(step.wake, Some(bench.now.mono + lost_after));
         bench.pass(lost_after - Duration::from_micros(1));
         assert_eq!(bench.step().lost, []);
         bench.nodes[0].session = session;
-        bench.step();
+        if takes_steps {
+            bench.step();
+        } else {
+            bench.leader.end_silences(&bench.nodes);
+        }
     }
     bench.nodes[0].session = None;
-    bench.step();
+    assert_eq!(bench.step().wake, Some(bench.now.mono + lost_after));
     bench.pass(lost_after);
     let lost = bench.step().lost;
     assert_eq!(lost[0].1.reason, "its node did not answer for 60 s");
