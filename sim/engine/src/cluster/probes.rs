@@ -223,8 +223,8 @@ impl Sim {
         })
     }
 
-    /// Returns whether all agents run, have free disks and are reached by these servers. Without
-    /// agents, servers run the jobs.
+    /// Returns whether all agents run, have free disks and are reached by these servers and by
+    /// the leader. Without agents, servers run the jobs.
     fn agents_work(&self, hosts: &[usize]) -> bool {
         let servers = self.options.servers;
         (servers..servers + self.options.agents).all(|agent| {
@@ -239,7 +239,7 @@ impl Sim {
                 || machine.is_expelled
                 || machine.disk_faults.is_full
                 || machine.disk_faults.hangs;
-            machine.host.is_some() && !is_ill && !hosts.iter().any(cut)
+            machine.host.is_some() && !is_ill && !hosts.iter().chain(&self.leader()).any(cut)
         })
     }
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeName};
 use cronclave_core::jobs::backfill::BackfillStatus;
 use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::run_values::Values;
 use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
 
@@ -44,8 +45,16 @@ impl StepRuns {
             !setup.is_careful && tries.values().any(|it| it.origin.requested.is_some())
         });
         let insisted = BTreeSet::from_iter(insisted.map(|(piece, _)| piece.time));
+        // A backfill with other parameters does other work, also after it is resumed.
+        let unended = data.backfills().filter(|it| !it.status.has_ended()).map(|it| &it.plan);
+        let others = unended.filter(|plan| {
+            let params = data.job(&plan.job).map(|it| &it.spec.rules().params);
+            params.is_some_and(|it| it.with_defaults(Values::new()) != plan.options.params)
+        });
+        let others = Vec::from_iter(others.map(|it| it.options.from..=it.options.to));
         pieces.retain(|piece, _| {
             !insisted.contains(&piece.time)
+                && (setup.is_careful || !others.iter().any(|it| it.contains(&piece.time)))
                 && repairs.mark_of(piece).is_none_or(|it| Some(it) > data.applied())
                 && setup.history == Default::default()
         });

@@ -144,13 +144,17 @@ impl StepRuns {
         let top = known.map_or((run.group, is_by_hand), |it| it.top);
         let (known, job) = (known.map(|it| it.above.clone()), state.job(&run.job)?);
         let number = self.repairs.names.job(&run.job, run.job_created);
+        let was_called = run.course.request.as_ref().is_some_and(|it| it.was_called);
         let origin = match run.caller() {
             Some(caller) => {
                 let step = self.records.get(&caller.step)?.clone();
                 let (above, origin) = self.piece_of(&step)?;
                 Origin { above, round, ..origin }
             }
-            None if known.is_none() && !has_one_run_a_time(state, run) => return None,
+            // The work of a call whose caller is unknown is not that of the job's own time.
+            None if known.is_none() && (was_called || !has_one_run_a_time(state, run)) => {
+                return None;
+            }
             None => {
                 if run.trigger == Trigger::Schedule && round == 0 {
                     self.repairs.names.on_regular_run(state, job, run.time());
