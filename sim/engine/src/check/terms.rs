@@ -112,8 +112,12 @@ pub(crate) fn has_found_call(state: &State, job: &JobName) -> bool {
     state.job(job).is_some_and(|job| state.callers_of_found(job).next().is_some())
 }
 
-/// Returns whether a run that has not begun waits for such an execution, also of its own rounds.
+/// Returns whether a run that has not begun waits for such an execution, also of its own rounds,
+/// or whether what a later run has called does.
 pub(crate) fn waits_for_found_call(state: &State, id: ExecutionId) -> bool {
+    if state.open_execution(id).is_some_and(|it| state.found_earlier_call(it).is_some()) {
+        return true;
+    }
     let run = state.open_execution(id).filter(|it| it.begins_run() && !it.course.is_forced);
     run.is_some_and(|run| {
         state.job(&run.job).is_some_and(|job| job.spec.concurrency != Concurrency::Allow)

@@ -217,6 +217,10 @@ pub struct RunOptions {
     #[doc(hidden)]
     #[serde(default, rename = "rest@2")]
     pub rest: Option<Arc<Rest>>,
+    /// Whether its client has not agreed to run lost work again. A `rest` says that by itself.
+    #[doc(hidden)]
+    #[serde(default, rename = "spares_lost@2")]
+    pub spares_lost: bool,
 }
 
 impl RunOptions {

@@ -125,6 +125,7 @@ impl Client<'_> {
             }
             let mut rest = Rest::default();
             rest.request.time = Some(time);
+            rest.request.spares_lost = self.state.level() >= Level::MISSING_WORK;
             rest
         } else {
             past.of_time(time, &options.params, &terms).ok()??.rest

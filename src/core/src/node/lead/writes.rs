@@ -402,6 +402,7 @@ fn request_of(
     }
     let mut request = RunRequest::default();
     (request.time, request.params) = (time, params);
+    request.spares_lost = options.spares_lost && state.level() >= Level::MISSING_WORK;
     if state.level() >= Level::RERUNS {
         request.nodes.clone_from(&options.nodes);
     }

@@ -271,6 +271,7 @@ async fn plan_work(
         past.check_order(time)?;
     }
     let (given, terms) = (options.params.clone(), terms_of(asked));
+    options.spares_lost = !terms.includes_lost;
     let is_named = asked.params.flag("whole");
     let passes_active = is_forced || job.spec.concurrency == Concurrency::Replace;
     let planned = compute(move || {

@@ -14,7 +14,8 @@ use crate::dispatch::run_context;
 use crate::dispatch::run_times::period;
 use crate::dispatch::timing::time_zone_of;
 use crate::executors::references::{self, Kinds};
-use crate::model::execution::{Execution, Outcome};
+use crate::id::ExecutionId;
+use crate::model::execution::{Execution, Outcome, Trigger};
 use crate::model::job::Job;
 use crate::model::options::steps::Link;
 use crate::model::run_values::{Datum, Values};
@@ -136,6 +137,24 @@ impl Leader {
         Ok(Some((LinkDecision::Wait, format!("it waits for job {name}: {why}"))))
     }
 
+    /// Returns whether a step can start a new run of `job` now, or why that needs `--lost`.
+    fn may_call_anew(
+        &mut self,
+        at @ (_, state): (Now, &State),
+        job: &Job,
+        execution: &Execution,
+        step: &mut Step,
+    ) -> Result<bool, String> {
+        if !spares_lost(state, execution) {
+            return Ok(true);
+        }
+        let question = Question::LostRerun(execution.time(), execution.id.claim);
+        match self.look_up(at, job, question, step) {
+            Some((Answer::Error(why), _)) => Err(why),
+            answer => Ok(answer.is_some()),
+        }
+    }
+
     /// In a further round, a step continues the run that it has called. So steps and nodes that
     /// have succeeded there do not run twice.
     fn call_job(
@@ -147,21 +166,10 @@ impl Leader {
     ) -> Decided {
         let job = state.linked_job(execution)?;
         let (params, named) = params_of(state, execution, link, job)?;
-        let earlier = execution.course.step.as_ref().and_then(|it| {
-            state.workflow_run(it.run)?.step(it.position)?.1.parts.get(it.part)?.called
-        });
         let call = Ok(Some((LinkDecision::Call(params.clone()), String::new())));
         let can_continue = job.spec.is_workflow() || state.level() >= Level::MISSING_WORK;
-        let Some(id) = earlier.filter(|_| can_continue) else {
-            if !spares_lost(state, execution) {
-                return call;
-            }
-            let question = Question::LostRerun(execution.time(), execution.id.claim);
-            return match self.look_up(at, job, question, step) {
-                None => Ok(None),
-                Some((Answer::Error(why), _)) => Err(why),
-                Some(_) => call,
-            };
+        let Some(id) = earlier_call(state, execution).filter(|_| can_continue) else {
+            return if self.may_call_anew(at, job, execution, step)? { call } else { Ok(None) };
         };
         let request =
             state.open_execution(execution.run()).and_then(|it| it.course.request.as_ref());
@@ -227,11 +235,25 @@ impl Leader {
     }
 }
 
+/// Returns the run that this step has called in an earlier round.
+fn earlier_call(state: &State, step: &Execution) -> Option<ExecutionId> {
+    let own = step.course.step.as_ref()?;
+    state.workflow_run(own.run)?.step(own.position)?.1.parts.get(own.part)?.called
+}
+
 /// Returns whether the run of a step, or one that has called it, is a rerun without `--lost`.
 fn spares_lost(state: &State, step: &Execution) -> bool {
     let callers = step.caller().into_iter().flat_map(|it| &it.chain).map(|(run, _)| *run);
     let mut runs = callers.chain([step.run()]).filter_map(|run| state.open_execution(run));
-    runs.any(|run| run.course.request.as_ref().is_some_and(|it| it.spares_lost))
+    runs.any(|run| {
+        let request = run.course.request.as_deref();
+        // A child that follows a rerun has no plan of its own, and so no consent.
+        let follows = run.trigger == Trigger::Parent && run.earlier_rounds().is_empty();
+        let backfill = state.backfill_of(&run.job).filter(|it| run.backfill() == Some(it.id));
+        request.is_some_and(|it| it.spares_lost)
+            || (follows && run.is_rerun())
+            || backfill.is_some_and(|it| it.rerun.is_none() && !it.plan.options.includes_lost)
+    })
 }
 
 /// Returns the end of a step whose called run was repaired meanwhile.

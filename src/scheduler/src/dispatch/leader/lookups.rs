@@ -189,7 +189,7 @@ impl Leader {
             Question::LostRerun(time, _) => lost_rerun_of_call(pages, time).map(|run| {
                 Answer::Error(format!(
                     "a rerun of job {} has lost work in run {run}, which may have had its effect: \
-                     check it, then add --lost",
+                     check it, then rerun this run with --lost",
                     job.spec.name
                 ))
             }),

@@ -290,8 +290,8 @@ pub(crate) fn lost_rerun_of_call(pages: &[Page], time: Wall) -> Option<Execution
     let runs = Vec::from_iter(records.filter(|it| it.course.step.is_none() && it.time() == time));
     let first_call = runs.iter().filter(|it| is_called(it)).map(|it| it.id).min()?;
     let has_lost_work = |run: &Execution| match recorded_round(run) {
-        Some(round) => is_called(run) && !lost_pieces(&round).is_empty(),
-        None => run.outcome == Outcome::Lost && run.is_rerun() && run.id > first_call,
+        Some(round) => !lost_pieces(&round).is_empty(),
+        None => run.outcome == Outcome::Lost,
     };
     let is_followed = |run: &Execution| {
         runs.iter().any(|other| match other.group == run.group {
@@ -299,7 +299,8 @@ pub(crate) fn lost_rerun_of_call(pages: &[Page], time: Wall) -> Option<Execution
             false => other.id > run.id && Some(other.claimed_at) >= run.finished_at,
         })
     };
-    let by_hand = runs.iter().filter(|it| it.caller().is_none());
+    let by_hand =
+        runs.iter().filter(|it| it.caller().is_none() && it.is_rerun() && it.id >= first_call);
     by_hand.filter(|it| has_lost_work(it) && !is_followed(it)).map(|it| it.group).max()
 }
 

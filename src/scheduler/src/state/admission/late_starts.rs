@@ -141,6 +141,10 @@ impl AdmissionView<'_> {
     /// Returns the hold by a [found](crate::state::State::found) execution of another run, if the
     /// job allows one at a time. In the middle of a workflow, only the same step waits for it.
     pub(super) fn found_beside(&self, execution: &Execution) -> Option<Hold> {
+        if let Some(found) = self.state.found_earlier_call(execution) {
+            let node = found.node.as_ref().map(|node| node.name.clone());
+            return Some(Hold::LostAttempt { execution: found.id, node });
+        }
         let job = self
             .state
             .job(&execution.job)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
 use crate::model::execution::{Execution, Target};
-use crate::model::job::{Job, JobSpec};
+use crate::model::job::{Concurrency, Job, JobSpec};
 use crate::model::node_tags::node_count;
 use crate::model::nodes::KnownNode;
 use crate::planted::stress::{Limit, limit};
@@ -124,6 +124,24 @@ impl State {
         ids.filter_map(|id| self.runs.lost().get(&id))
             .filter(move |it| it.job_created == created && it.course.workflow.is_some())
             .filter(|it| self.found_call(it.id).is_some())
+    }
+
+    /// Returns a found execution of the same job that an earlier run or round of a workflow has
+    /// called, if that workflow has called `execution` too and allows one run at a time.
+    pub fn found_earlier_call(&self, execution: &Execution) -> Option<&Arc<Execution>> {
+        let own = execution.caller().filter(|_| !execution.is_nodeless_step())?;
+        let is_earlier = |found: &Execution, run: &Execution| {
+            let job = self.job(&run.job).filter(|it| it.spec.concurrency != Concurrency::Allow);
+            job.filter(|_| !run.course.is_forced).is_some_and(|job| {
+                self.callers_of_found(job).any(|it| is_called_by(found, it.id))
+                    || (!run.earlier_rounds().is_empty() && is_called_by(found, run.id))
+            })
+        };
+        self.found_of(self.job(&execution.job)?).find(|found| {
+            let mut runs = own.chain.iter().filter_map(|(run, _)| self.open_execution(*run));
+            found.caller().is_some_and(|it| it.step != own.step)
+                && runs.any(|run| is_earlier(found, run))
+        })
     }
 
     pub(crate) fn unreported(&self, id: ExecutionId) -> Option<&Arc<Execution>> {

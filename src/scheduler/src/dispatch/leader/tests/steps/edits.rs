@@ -224,8 +224,9 @@ fn whole_run_needs_consent_for_the_lost_work_of_a_run_with_other_values() {
 
 #[test]
 fn new_call_needs_consent_for_what_a_rerun_of_the_earlier_called_run_has_lost() {
-    for (outcome, has_consent) in
-        [(Outcome::Lost, false), (Outcome::Lost, true), (Outcome::Failed, false)]
+    let cases = [(Outcome::Lost, false), (Outcome::Lost, true), (Outcome::Failed, false)];
+    for ((outcome, has_consent), is_whole) in
+        cases.iter().flat_map(|it| [(*it, false), (*it, true)])
     {
         let mut cleanup = call("inner");
         (cleanup["run_on"], cleanup["undoes"]) = (json!("always"), json!("work"));
@@ -242,7 +243,20 @@ fn new_call_needs_consent_for_what_a_rerun_of_the_earlier_called_run_has_lost() 
         cluster.command(RunCommand::Repeat(round)).unwrap();
         cluster.end("own", RunResult::new(outcome, String::new()));
         cluster.pass(Duration::from_secs(1));
-        cluster.repair("run --for", time(NIGHT), has_consent).unwrap();
+        if is_whole {
+            let at = time(NIGHT);
+            let options = changed!(
+                BackfillOptions::default(),
+                from = at,
+                to = at,
+                is_whole = true,
+                includes_lost = has_consent
+            );
+            let plan = cluster.past((at, at)).backfill(options, None, cluster.bench.now.wall);
+            cluster.command(RunCommand::Backfill(plan.unwrap().runs)).unwrap();
+        } else {
+            cluster.repair("run --for", time(NIGHT), has_consent).unwrap();
+        }
         cluster.succeed("work");
         let is_refused = outcome == Outcome::Lost && !has_consent;
         assert_eq!(cluster.active(), if is_refused { "" } else { "own" }, "{outcome:?}");

@@ -249,6 +249,30 @@ fn found_process_of_a_call_holds_back_the_next_run_and_the_rerun_of_its_workflow
 }
 
 #[test]
+fn call_of_a_later_run_waits_for_the_found_process_of_an_earlier_one() {
+    for (callee, is_rerun) in [("inner", false), ("inner", true), ("middle", false)] {
+        for policy in ["allow", "forbid", "queue"] {
+            let (mut cluster, run, execution) = silent_process(policy, &json!([call(callee)]));
+            let sessions =
+                Vec::from_iter(cluster.bench.nodes.iter_mut().map(|it| it.session.take()));
+            if is_rerun {
+                cluster.repeat(run, RepeatFrom::Failures, None);
+            } else {
+                cluster.run();
+            }
+            cluster.apply(Command::Started { execution, at: cluster.bench.now.wall });
+            cluster.bench.nodes.iter_mut().zip(sessions).for_each(|(it, own)| it.session = own);
+            cluster.pass(Duration::from_secs(1));
+            let case = format!("{callee} {policy} {is_rerun}");
+            assert_eq!(cluster.running.len(), usize::from(policy == "allow"), "{case}");
+            let result = RunResult::new(Outcome::Failed, String::new());
+            cluster.apply(Command::Finished { execution, result });
+            assert_eq!(cluster.running.len(), 1, "{case}");
+        }
+    }
+}
+
+#[test]
 fn workflow_reaches_a_lost_process_after_a_rerun_of_the_run_between_them() {
     let (mut cluster, run, execution) = silent_process("replace", &json!([call("middle")]));
     let middle = cluster.bench.state.cancellable(execution).unwrap().caller().unwrap().run;
