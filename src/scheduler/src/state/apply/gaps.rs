@@ -251,7 +251,7 @@ impl State {
     fn stop_backfills(&mut self, turn: &mut Turn, gap: &mut Gap) {
         let unended = self.backfills().filter(|it| !it.status.has_ended());
         for mut backfill in unended.map(|it| Backfill::clone(it)).collect::<Vec<_>>() {
-            // That consent was not given for this loss. A paused backfill would use it when resumed.
+            // That consent was not for this loss. A paused backfill would use it when resumed.
             backfill.plan.options.includes_lost &= self.level < Level::RECORDED_WORK;
             if backfill.status == BackfillStatus::Running {
                 if self.level >= Level::RECORDED_WORK {
