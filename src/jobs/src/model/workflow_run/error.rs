@@ -1,5 +1,6 @@
 //! Why a step lacks a value, or a run cannot have another round: [`WorkflowError`].
 
+use crate::id::NodeName;
 use crate::model::options::steps::Source;
 
 /// An error in the run of a job with steps.
@@ -31,6 +32,10 @@ pub enum WorkflowError {
     NotMarkable { step: String, why: String },
     #[error("the job no longer has the failed step {0}: mark the time as done")]
     FailedStepRemoved(String),
+    #[error(
+        "step {step} has work left on {node}, where {other} has not succeeded: rerun from {step}"
+    )]
+    OtherNode { step: String, node: NodeName, other: String },
 }
 
 /// The reason of a failed step is stored as text.

@@ -200,17 +200,26 @@ impl WorkflowRun {
         Ok(results)
     }
 
+    /// Checks that a pending step can run on the nodes of the step in its `same_node_as`.
+    fn check_same_node(&self, step: &Step, progress: &StepProgress) -> Result<(), WorkflowError> {
+        let Some(at) = step.same_node_as else { return Ok(()) };
+        let nodes = self.nodes_for(step);
+        let (step, other) = (step.name.clone(), self.definition.all()[at].name.clone());
+        if nodes.len() > 1 && !self.definition.has_many_nodes(at, &self.inherited) {
+            return Err(WorkflowError::SeveralNodes { step, other });
+        }
+        // Without any node, the step fails when its turn comes.
+        let mut missing = progress.parts.iter().flat_map(Part::missing_nodes);
+        match missing.find(|it| !nodes.is_empty() && !nodes.contains(it)) {
+            Some(node) => Err(WorkflowError::OtherNode { step, node: node.clone(), other }),
+            None => Ok(()),
+        }
+    }
+
     /// Checks that the kept steps have given in `earlier` what the pending ones read.
     fn check_kept(&self, earlier: &Self) -> Result<(), WorkflowError> {
-        for (step, _) in self.iter().filter(|(_, it)| it.status == StepStatus::Pending) {
-            let is_single = |at: &usize| !self.definition.has_many_nodes(*at, &self.inherited);
-            if let Some((other, _)) =
-                step.same_node_as.filter(is_single).and_then(|at| self.step(at))
-                && self.nodes_for(step).len() > 1
-            {
-                let (step, other) = (step.name.clone(), other.name.clone());
-                return Err(WorkflowError::SeveralNodes { step, other });
-            }
+        for (step, progress) in self.iter().filter(|(_, it)| it.status == StepStatus::Pending) {
+            self.check_same_node(step, progress)?;
             for (source, has_default) in decision_inputs(step).chain(reads(step)) {
                 let Source::Result(giver, name) = &source else { continue };
                 let kept = self.definition.find(giver).ok().and_then(|at| self.step(at));

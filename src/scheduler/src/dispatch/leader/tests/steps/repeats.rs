@@ -156,6 +156,24 @@ fn repeat_does_not_run_a_step_for_one_node_on_all_nodes_of_a_kept_step() {
 }
 
 #[test]
+fn step_that_has_got_same_node_as_does_not_continue_on_another_node() {
+    let job = |b: Value| json!({ "steps": [{ "name": "a", "tags": { "dc": "1:1" } }, b] });
+    let (fail, succeed) = (Cluster::fail as fn(&mut Cluster, &str), Cluster::succeed as _);
+    let refusals = [[fail, succeed], [succeed, fail]].into_iter().filter_map(|ends| {
+        let mut cluster =
+            Cluster::new(job(json!({ "name": "b", "parents": "a", "tags": { "dc": "1:2" } })));
+        let run = cluster.run();
+        cluster.succeed("a");
+        ends.iter().for_each(|end| end(&mut cluster, "b"));
+        cluster.put(job(json!({ "name": "b", "parents": "a", "same_node_as": "a" })));
+        cluster.plan(run, RepeatFrom::Step("b".to_owned()), Some(Version::Current)).unwrap();
+        cluster.plan(run, RepeatFrom::Failures, Some(Version::Current)).err()
+    });
+    let [refusal] = &Vec::from_iter(refusals)[..] else { panic!("a has run on one of two nodes") };
+    assert!(refusal.to_string().ends_with("where a has not succeeded: rerun from b"), "{refusal}");
+}
+
+#[test]
 fn failed_step_that_got_a_list_while_it_was_kept_runs_for_that_list() {
     let mut cluster = Cluster::new(json!({ "steps": [{ "name": "a" }, { "name": "b" }] }));
     let run = cluster.run();
