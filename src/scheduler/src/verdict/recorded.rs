@@ -227,7 +227,7 @@ impl Accounts {
         let mut delays = BTreeMap::new();
         for execution in &records {
             let delay = delays.entry(results.add(execution)).or_insert(None);
-            *delay = delay.or(execution.lateness());
+            *delay = delay.or(delay_of(execution));
         }
         match first.span {
             Some(span) => drop(self.ranges.insert(span.first, (span.last, at))),
@@ -372,6 +372,12 @@ impl RecordedRun {
 /// Returns whether a record has replaced that of a lost execution.
 pub(crate) fn has_late_result(execution: &Execution) -> bool {
     matches!(execution.course.absence, Some(Absence::Silent | Absence::Replaced))
+}
+
+/// Returns the delay of a start, or of the beginning of a workflow that ended without a process.
+fn delay_of(execution: &Execution) -> Option<Duration> {
+    let began = execution.started_at.filter(|_| !execution.outcome.is_open());
+    execution.lateness().or(began.map(|at| at.saturating_since(execution.due)))
 }
 
 /// Returns a record, and one for each of its earlier rounds.

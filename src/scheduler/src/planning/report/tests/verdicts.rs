@@ -77,6 +77,17 @@ fn run_is_late_by_the_expectations_of_its_job() {
 }
 
 #[test]
+fn workflow_without_a_process_is_as_late_as_its_beginning() {
+    let step = json!({ "name": "step", "if": { "param": "mode", "is": "full" },
+                       "executor_config": { "command": "true" } });
+    let mut world = world_with(&json!({ "schedule": TEN_MINUTES, "params": { "mode": "quick" },
+                                        "steps": [step], "executor": "", "executor_config": {} }));
+    world.succeed_at([10, 24]);
+    let expected = ["00:10 on_time", "00:20 late: it started 4m0s late"];
+    assert_eq!(lines(&world.report(0, 60).jobs[0]), expected);
+}
+
+#[test]
 fn lost_run_counts_by_its_real_result_once_that_arrives() {
     let mut world = world_with(&json!({ "schedule": TEN_MINUTES }));
     let mut lost = None;
