@@ -48,7 +48,7 @@ pub(super) struct Origin {
     /// The steps that have called it. Its work stays theirs if a client reruns it.
     pub(super) above: Piece,
     round: usize,
-    /// The run above it that no step has called, and whether that is a manual run without `--for`.
+    /// The run above it that no step has called, and whether that was started by hand.
     top: (ExecutionId, bool),
     /// The entry that has opened it or its first caller, if that is a rerun.
     pub(super) requested: Option<LogIndex>,
@@ -140,7 +140,7 @@ impl StepRuns {
         if known.is_some_and(|it| it.round >= round) {
             return None;
         }
-        let is_by_hand = round == 0 && run.is_manual() && run.chosen_time().is_none();
+        let is_by_hand = round == 0 && self.is_by_hand(run);
         let top = known.map_or((run.group, is_by_hand), |it| it.top);
         let (known, job) = (known.map(|it| it.above.clone()), state.job(&run.job)?);
         let number = self.repairs.names.job(&run.job, run.job_created);
@@ -190,6 +190,15 @@ impl StepRuns {
         }
         self.repairs.origins.insert(run.group, origin);
         Some(())
+    }
+
+    /// Returns whether a run is a manual one without `--for`, or follows such a run as a child.
+    fn is_by_hand(&self, run: &Execution) -> bool {
+        let parent = run.course.after.filter(|_| run.trigger == Trigger::Parent);
+        match parent.and_then(|it| self.records.get(&it)) {
+            Some(parent) => parent.earlier_rounds().is_empty() && self.is_by_hand(parent),
+            None => run.is_manual() && run.chosen_time().is_none(),
+        }
     }
 
     fn piece_of(&mut self, execution: &Execution) -> Option<(Piece, Origin)> {

@@ -87,12 +87,15 @@ impl StepRuns {
             return None;
         }
         let is_named = |execution: &Execution| {
-            lines(plan, job, time).any(|it| {
-                it.nodes.is_empty()
-                    || execution
-                        .node
-                        .as_ref()
-                        .is_some_and(|node| it.nodes.contains(&node.name.to_string()))
+            // If the job has lost its steps, the nodes of a later run stand for the whole work.
+            let later = records.iter().filter(|it| it.id > execution.id && !is_mended(it));
+            let nodes = match &execution.node {
+                Some(own) => vec![own],
+                None => later.flat_map(|it| &it.node).collect(),
+            };
+            lines(plan, job, time).any(|line| {
+                line.nodes.is_empty()
+                    || nodes.iter().any(|it| line.nodes.contains(&it.name.to_string()))
             })
         };
         if !failed.iter().filter(|it| !it.is_retry() && !it.is_rerun()).all(|it| is_named(it)) {

@@ -184,6 +184,7 @@ impl Reruns {
             .filter(|it| follows && it.outcome != Outcome::Skipped)
             .or(first)
             .or_else(not_begun)
+            .or(decided)
             .or_else(backfilled)
             .is_some_and(|it| !have_same_params(it, done) && have_same_params(it, rerun))
     }
@@ -205,6 +206,7 @@ impl Reruns {
             });
             it.outcome == Outcome::Succeeded
                 && it.course.with.is_none()
+                && !it.follows_variant()
                 && have_same_params(it, execution)
                 && !self.differs_in_removed_param(it, execution)
                 && is_same_work
