@@ -298,7 +298,8 @@ impl Level {
     /// The first level at which a step that has cancelled its called run keeps no output of it.
     pub(crate) const HIDDEN_CALLS: Self = Self(12);
 
-    /// The first level at which a rerun spares a child that is added, renamed or marked meanwhile.
+    /// The first level at which a rerun spares a child that is added, renamed or marked meanwhile,
+    /// and at which no child follows a round that a call has begun.
     pub(super) const SPARED_CHILDREN: Self = Self(12);
 
     /// The first level at which the state knows when the history of a job was deleted.

@@ -250,6 +250,8 @@ impl State {
         let mut request = execution.course.request.as_deref().cloned().unwrap_or_default();
         (request.params, request.backfill) = (round.params.clone(), None);
         request.was_called |= request.caller.is_some() && self.level >= Level::MISSING_WORK;
+        // The last round may have been a rerun with children.
+        request.is_without_children |= caller.is_some() && self.level >= Level::SPARED_CHILDREN;
         request.caller = caller;
         let mark =
             |it: &DoneMark| Mark::new(it.by.clone(), format!("step {}: {}", it.step, it.note));

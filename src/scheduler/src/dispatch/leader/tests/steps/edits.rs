@@ -449,6 +449,16 @@ fn day_of_a_job_without_a_schedule_continues_its_call() {
 }
 
 #[test]
+fn call_starts_no_child_after_a_round_that_would_have() {
+    let mut cluster = night_of_calls(&[json!({})]);
+    cluster.put(child("child", &["job"]));
+    cluster.repair("run --for", time(NIGHT), false).unwrap();
+    assert_eq!(cluster.finish(|_| Outcome::Failed), ["mail"]);
+    cluster.rerun(|it| it.jobs = vec!["caller0".to_owned()]);
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["mail"]);
+}
+
+#[test]
 fn one_of_several_calls_is_chosen_by_its_values() {
     let (cluster, at) = (night_of_calls(&[json!({}), json!({ "mode": "given" })]), time(NIGHT));
     let refusal = cluster.refusal(&allowed());
