@@ -220,9 +220,12 @@ impl Reruns {
             Exemption::TimeForgotten
                 .allows(history != Limits::default() && earlier.iter().any(begins_anew))
         };
+        // `job clear-history` can also delete the first attempts of a run that is still active.
+        let was_cleared = self.cleared.get(&execution.job).is_some_and(|it| time <= *it);
+        let may_lack_records = history != Limits::default() || was_cleared;
         let is_allowed = |done: &Execution| {
             is_forgotten(done)
-                || is_repeated_as_lost(state, execution, (done, earlier), history)
+                || is_repeated_as_lost(state, execution, (done, earlier), may_lack_records)
                 || is_repeated_after_steps(state, execution, (done, earlier))
         };
         if let Some(done) = earlier.iter().filter(has_done_it).find(|it| !is_allowed(it)) {
@@ -283,7 +286,7 @@ fn is_repeated_as_lost(
     state: &State,
     execution: &Execution,
     (done, earlier): (&Execution, &[Arc<Execution>]),
-    history: Limits,
+    may_lack_records: bool,
 ) -> bool {
     let request = execution.course.request.as_ref().filter(|_| state.level() >= Level(11));
     let has_consent = request.is_some_and(|it| !it.spares_lost);
@@ -301,8 +304,7 @@ fn is_repeated_as_lost(
         it.is_retry() && it.outcome != Outcome::Succeeded && it.course.workflow.is_none()
     });
     let may_be_deleted = (is_whole && (has_failed_later || has_failed_retry)) || is_outlived;
-    Exemption::SuccessForgotten
-        .allows(history != Limits::default() && has_consent && may_be_deleted)
+    Exemption::SuccessForgotten.allows(may_lack_records && has_consent && may_be_deleted)
 }
 
 /// Returns whether a run may repeat `done` because a later run for its time had steps, which the
