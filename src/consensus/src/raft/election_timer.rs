@@ -9,14 +9,15 @@
 //! - while it syncs a vote, and with slow syncs for a while afterwards. The other side of an
 //!   election has to sync too: a voter before it answers, and the winner before its first
 //!   heartbeat. Syncs can take seconds, far longer than any election timeout. Without this wait,
-//!   each election would be ended by the next one.
+//!   each election would be ended by the next one. Meanwhile the server also answers no pre-vote.
+//!   So the next election begins when a quorum has waited, not when the fastest server has.
 
 use std::time::Duration;
 
 use crate::time::Mono;
 
 /// Writes that take less than this are covered by the election timeout.
-const SLOW_WRITE: Duration = Duration::from_millis(50);
+pub(super) const SLOW_WRITE: Duration = Duration::from_millis(50);
 
 /// After a vote, a server waits for as long as this many of its own writes take, and at random for
 /// up to one more. A vote is synced twice, and may have to wait for an earlier write.

@@ -29,6 +29,8 @@ type C = TypeConfig;
 
 /// How long after its last write a server counts as having clients.
 const CLIENTS_FOR: Duration = Duration::from_secs(1);
+/// The most that counts of an earlier time of a follower, so that one long hang is soon forgotten.
+const APPEND_TIME_KEPT: Duration = Duration::from_secs(4);
 
 /// The network of one engine. Clones share the same state.
 #[derive(Clone)]
@@ -76,7 +78,7 @@ struct Inner {
     /// The last entry that each follower has confirmed to this node, and the vote under which it
     /// did.
     matched: BTreeMap<NodeId, (Vote, LogId)>,
-    /// How long each follower has needed for the last entries that it confirmed.
+    /// The longest time that each follower has recently needed to confirm entries.
     append_times: BTreeMap<NodeId, Duration>,
     /// Followers in doubt about their logs, which may have lost entries that they confirmed.
     reverting: BTreeSet<NodeId>,
@@ -352,12 +354,15 @@ impl Net {
         }
     }
 
-    /// Records how long `peer` has needed to confirm entries, on the host's clock.
+    /// Records how long `peer` has needed to confirm entries, on the host's clock. A slow disk has
+    /// a fast sync now and then, so a long time is forgotten only after many shorter ones.
     pub(super) fn note_append_time(&self, peer: NodeId, time: Duration) {
-        lock(&self.inner).append_times.insert(peer, time);
+        let mut inner = lock(&self.inner);
+        let longest = inner.append_times.entry(peer).or_default();
+        *longest = time.max(APPEND_TIME_KEPT.min(*longest) * 15 / 16);
     }
 
-    /// Returns how long `peer` has needed for the last entries that it confirmed in this session.
+    /// Returns the longest time that `peer` has recently needed to confirm entries in this session.
     pub(super) fn append_time(&self, peer: NodeId) -> Duration {
         lock(&self.inner).append_times.get(&peer).copied().unwrap_or_default()
     }

@@ -131,6 +131,10 @@ impl<M: Machine> Engine<M> {
     ) -> Result<(), Inadmissible> {
         // First of all, since openraft trusts its input: an impossible message can make it panic.
         let Some(message) = self.admitted(peer, message)? else { return Ok(()) };
+        // A rejection would show a vote that may not be synced yet.
+        if matches!(message, Message::Vote { ballot: Ballot::Pre, .. }) && self.awaits_election() {
+            return Ok(());
+        }
         let refusal = self.refuse_pre_vote(peer, &message);
         if let Some(refusal) = refusal.or_else(|| self.refuse_in_doubt(&message)) {
             self.net.send_in(session, peer, refusal);

@@ -20,6 +20,7 @@ use openraft::raft::TransferLeaderRequest;
 use super::changes::leave_joint;
 use super::config::LogBounds;
 use super::effect::TransferError;
+use super::election_timer::SLOW_WRITE;
 use super::engine::Engine;
 use super::fast_election::Campaign;
 use super::machine::Machine;
@@ -34,7 +35,7 @@ use crate::planted::stress::{Rare, is_provoked};
 use crate::time::Mono;
 
 /// A leader transfers its leadership when its oldest write has been unsynced for longer than this,
-/// and a follower has confirmed its latest entries in at most half this time.
+/// and a follower has confirmed its recent entries in at most half this time.
 const UNSYNCED_MAX: Duration = Duration::from_secs(2);
 /// The new leader of a transfer must have answered within this time.
 const TRANSFER_ACK_MAX: Duration = Duration::from_secs(1);
@@ -183,6 +184,14 @@ impl<M: Machine> Engine<M> {
         {
             raft.runtime_config().elect(!is_stopped);
         }
+    }
+
+    /// Returns whether slow syncs may still be holding up the last election in which this server
+    /// has voted.
+    pub(super) fn awaits_election(&self) -> bool {
+        let is_slow = |since| self.now.saturating_since(since) >= SLOW_WRITE;
+        (self.store.is_vote_pending() && self.unsynced_since().is_some_and(is_slow))
+            || self.election_timer.poll_timeout(self.now).is_some()
     }
 
     /// Returns the end of a lease that began at `since`, as openraft sees it.

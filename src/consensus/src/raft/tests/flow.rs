@@ -54,6 +54,17 @@ fn a_leader_stays_if_all_disks_are_slow_and_is_replaced_if_it_dies() {
 }
 
 #[test]
+fn a_leader_stays_if_a_slow_follower_has_a_few_fast_syncs() {
+    let (mut world, leader, followers) = cluster(1, |_| ());
+    world.delays().slow_syncs = world.ids().into_iter().map(|it| (it, 3_000_000)).collect();
+    let term = world.status(leader).term;
+    world.commit(leader, 0, b"x");
+    world.delays().slow_syncs.insert(followers[0], 400_000);
+    (1..4).for_each(|seq| _ = world.commit(leader, seq, b"x"));
+    assert_eq!((world.await_leader(), world.status(leader).term), (leader, term));
+}
+
+#[test]
 fn a_narrow_link_carries_each_entry_once() {
     let (mut world, leader, [near, _]) = cluster(2, |config| config.multiplier = 10);
     // The burst needs a little longer than an append could wait before a probe.
