@@ -203,7 +203,10 @@ impl WorkflowRun {
     /// Checks that a pending step can run on the nodes of the step in its `same_node_as`.
     fn check_same_node(&self, step: &Step, progress: &StepProgress) -> Result<(), WorkflowError> {
         let Some(at) = step.same_node_as else { return Ok(()) };
-        let nodes = self.nodes_for(step);
+        let mut nodes = self.nodes_for(step);
+        if self.steps[at].status == StepStatus::Pending {
+            nodes.extend(self.steps[at].parts.iter().flat_map(Part::missing_nodes).cloned());
+        }
         let (step, other) = (step.name.clone(), self.definition.all()[at].name.clone());
         if nodes.len() > 1 && !self.definition.has_many_nodes(at, &self.inherited) {
             return Err(WorkflowError::SeveralNodes { step, other });

@@ -156,6 +156,21 @@ fn repeat_does_not_run_a_step_for_one_node_on_all_nodes_of_a_kept_step() {
 }
 
 #[test]
+fn repeat_does_not_run_a_step_for_one_node_after_a_step_that_continues_on_a_second() {
+    let job = |tags: &str| {
+        let b = json!({ "name": "b", "parents": "a", "same_node_as": "a" });
+        json!({ "steps": [{ "name": "a", "tags": { "dc": tags } }, b] })
+    };
+    let mut cluster = Cluster::new(job("1:2"));
+    let run = cluster.run();
+    cluster.succeed("a");
+    cluster.fail("a");
+    cluster.put(job("1:1"));
+    let error = cluster.plan(run, RepeatFrom::Failures, Some(Version::Current)).unwrap_err();
+    assert!(error.to_string().ends_with("rerun from a"), "{error}");
+}
+
+#[test]
 fn step_that_has_got_same_node_as_does_not_continue_on_another_node() {
     let job = |b: Value| json!({ "steps": [{ "name": "a", "tags": { "dc": "1:1" } }, b] });
     let (fail, succeed) = (Cluster::fail as fn(&mut Cluster, &str), Cluster::succeed as _);
