@@ -451,13 +451,13 @@ impl ExpectedExecutions {
             Some(first) => (first, first.max(NAMED_PAUSE_MAX)),
             None => (PAUSE, PAUSE_MAX),
         };
-        let doublings = before.attempt.saturating_sub(1).min(16);
-        let pause = first.saturating_mul(1 << doublings);
+        let pause = first.saturating_mul(1 << before.attempt.saturating_sub(1).min(16));
         let pause = pause.min(rule.max_interval.unwrap_or(longest));
         // The jitter takes away half of the pause at most.
         let least = if rule.has_jitter { pause / 2 } else { pause };
-        let (is_same, is_other) = (rule.on == RetryOn::Same, rule.on == RetryOn::Other);
         let has_count = job.spec.tags.iter().any(|(_, value)| value.split_once(':').is_some());
+        let size = self.groups.get(&before.group).map(|it| it.open + it.succeeded + it.failed);
+        let is_same = rule.on == RetryOn::Same || size > Some(1) && !has_count && level.0 >= 12;
         let stays = is_same && !is_lost && !(has_count && level >= Level::MOVABLE_RETRIES);
         let mut ours = ExpectedExecution {
             node: before.node.filter(|_| stays),
@@ -467,7 +467,7 @@ impl ExpectedExecutions {
             not_before: stamp + least,
             claimed_at: before.claimed_at,
             cause: Some(before.id),
-            avoids: before.node.filter(|_| is_other),
+            avoids: before.node.filter(|_| !is_same && rule.on == RetryOn::Other),
             with: before.with.clone(),
             ..new_row(id, before.group, job, (Trigger::Retry, before.due), stamp)
         };

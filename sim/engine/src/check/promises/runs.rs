@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::id::{ExecutionId, JobName, NodeName};
 use cronclave_core::jobs::backfill::BackfillStatus;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::job::{Concurrency, JobSpec};
@@ -13,7 +13,7 @@ use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
 use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::State;
-use cronclave_core::state::command::Command;
+use cronclave_core::state::command::{Command, Placement};
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
@@ -120,6 +120,7 @@ impl Runs {
                 command.jobs().iter().for_each(|job| case.on_new_runs(job, false))
             }
             Command::Place(all) => {
+                all.iter().for_each(|it| case.on_required_nodes(it));
                 let placed = all.iter().filter_map(|it| after.state.open_execution(it.execution));
                 placed.for_each(|it| case.on_slots(it));
                 let waited = all.iter().filter_map(|it| before.open_execution(it.execution));
@@ -238,6 +239,15 @@ impl Case<'_> {
                     "runs another command than was approved",
                 );
             }
+        }
+    }
+
+    /// A rerun for some nodes, and a step with `same_node_as`, get each of their nodes.
+    fn on_required_nodes(&mut self, Placement { execution, targets, .. }: &Placement) {
+        let waiting = self.before.open_execution(*execution).filter(|it| it.node.is_none());
+        if let Some(it) = waiting.filter(|it| !it.is_retry() && !targets.is_empty()) {
+            let has = |name: &NodeName| targets.iter().any(|target| target.name == *name);
+            self.never(!it.required_nodes().iter().all(has), it, "leaves out a node");
         }
     }
 

@@ -19,6 +19,7 @@ use super::{
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
 use crate::model::execution::{Execution, Phase, Target};
 use crate::model::job::{Concurrency, Job};
+use crate::model::placement::Demand;
 use crate::planted::stress::{Limit, limit};
 use crate::state::Place;
 use crate::state::State;
@@ -380,7 +381,11 @@ impl Leader {
             let node = self.choose_again(now, (state, &pass.room), job, execution, &fit, step);
             return pass.take(state, node.as_slice(), slots);
         }
-        let chosen = self.choose((state, &pass.room), job, &fit);
+        let chosen = match execution.required_nodes() {
+            [] => self.choose((state, &pass.room), job, &fit),
+            // Its success counts for all of them, whatever number the tags have by now.
+            _ => available(fit.iter()),
+        };
         if !needs_room_at_once(&job.spec, chosen.len()) {
             // Its executions wait on their nodes, ahead of the runs that follow here.
             let targets: Vec<Target> = chosen.into_iter().map(target).collect();
@@ -636,9 +641,11 @@ pub(super) fn node_wait_expired(after: Duration, why: &dyn Display) -> String {
 }
 
 /// Returns one of the required nodes of an execution that cannot run it now.
-fn absent<'a>(execution: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName> {
-    let there = available(nodes.iter());
-    execution.required_nodes().iter().find(|name| there.iter().all(|node| node.name != **name))
+fn absent<'a>(job: &Job, execution: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName> {
+    let (there, demand) = (available(nodes.iter()), Demand::of(&job.spec));
+    let is_there =
+        |name: &NodeName| there.iter().any(|node| node.name == *name && demand.matches(node));
+    execution.required_nodes().iter().find(|name| !is_there(name))
 }
 
 /// Returns the nodes without the drains that do not apply to an execution.
@@ -666,7 +673,7 @@ fn fit_for<'a>(
     let has_lease = state.lease_for(execution, &job.spec).is_some();
     match execution.required_nodes() {
         [] => old_levels::able_nodes(&job.spec, execution.course.step.is_some(), has_lease, nodes),
-        _ if !execution.is_retry() && absent(execution, nodes).is_some() => Cow::Borrowed(&[]),
+        _ if !execution.is_retry() && absent(job, execution, nodes).is_some() => Cow::Borrowed(&[]),
         required => nodes.iter().filter(|node| required.contains(&node.name)).cloned().collect(),
     }
 }
@@ -693,7 +700,7 @@ fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
 
 /// Returns why there is no node for a waiting execution.
 fn no_node(state: &State, job: &Job, execution: &Execution, nodes: &[NodeView]) -> String {
-    if let Some(name) = absent(execution, nodes) {
+    if let Some(name) = absent(job, execution, nodes) {
         return Hold::NoNode { required: Some(name.clone()) }.to_string();
     }
     match execution.node_of_lost().filter(|_| !matching(&job.spec, nodes).0.is_empty()) {

@@ -19,6 +19,7 @@ use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::model::execution::{Execution, Outcome, Recovery, RunResult, Trigger};
 use crate::model::job::Job;
+use crate::model::node_tags::node_count;
 use crate::model::options::RetryOn;
 use crate::model::run_status::JobStatus;
 use crate::state::State;
@@ -103,7 +104,7 @@ impl State {
             execution.course.marks.is_late =
                 execution.course.expect.start_within.is_some() && before.course.marks.is_late;
         }
-        let (on, is_lost) = (job.spec.rules().retry.on, before.outcome == Outcome::Lost);
+        let (on, is_lost) = (self.retry_on(job, before), before.outcome == Outcome::Lost);
         let may_move = self.level >= Level::MOVABLE_RETRIES
             && job.spec.tags.iter().any(|(_, value)| value.contains(':'));
         if on == RetryOn::Same && !is_lost && may_move {
@@ -126,6 +127,18 @@ impl State {
         }
         self.store_open(Arc::new(execution));
         id
+    }
+
+    /// Returns where a retry runs. In a run on all nodes, the others have their own executions, and
+    /// none of them can do the work of this one.
+    fn retry_on(&self, job: &Job, before: &Execution) -> RetryOn {
+        let group = self.runs.groups().get(&before.group);
+        let has_others = group.is_some_and(|it| it.open > 1 || it.succeeded > 0 || it.failed > 0);
+        let is_for_all = has_others && node_count(&job.spec.tags).is_none();
+        match is_for_all && self.level >= Level::BOUND_RETRIES {
+            true => RetryOn::Same,
+            false => job.spec.rules().retry.on,
+        }
     }
 
     /// Returns the lost attempts of a job whose retries wait, as they are remembered when its

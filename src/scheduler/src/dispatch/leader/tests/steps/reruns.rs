@@ -403,10 +403,52 @@ fn failure_that_is_made_up_does_not_run_again_when_the_other_nodes_are_deleted()
     assert_eq!((plan.total, shown(&plan)), (0, vec!["Unknown job: whole run".to_owned()]));
 }
 
+fn for_all_nodes(retry_on: &str) -> Value {
+    json!({ "schedule": "0 13 * * *", "retries": 1, "retry_delay": "1m", "retry_on": retry_on })
+}
+
+/// Returns a job for three nodes, whose retries can move.
+fn retried_on(retry_on: &str) -> Value {
+    let mut job = for_all_nodes(retry_on);
+    job["tags"] = json!({ "dc": "1:3" });
+    job
+}
+
+#[test]
+fn retry_of_a_run_on_all_nodes_stays_on_its_node() {
+    for (on, failed) in ["other", "any"].iter().flat_map(|on| ["a", "b", "c"].map(|it| (on, it))) {
+        let mut cluster = night(&[for_all_nodes(on)]);
+        for node in ["a", "b", "c"] {
+            cluster.end_on(node, if node == failed { Outcome::Failed } else { Outcome::Succeeded });
+        }
+        cluster.pass(MINUTE * 2);
+        assert_eq!((&*cluster.active(), &*cluster.order("job").1), ("job", failed), "{on}");
+    }
+}
+
+#[test]
+fn rerun_reaches_all_failed_nodes_after_the_job_has_got_a_lower_number() {
+    for has_steps in [false, true] {
+        let job = |tags: &str| {
+            let mut job = json!({ "schedule": "0 13 * * *", "tags": { "dc": tags } });
+            if has_steps {
+                job["steps"] = json!([{ "name": "job" }]);
+            }
+            job
+        };
+        let mut cluster = night(&[job("1")]);
+        cluster.end_on("a", Outcome::Succeeded);
+        cluster.finish(|_| Outcome::Failed);
+        cluster.put(job("1:1"));
+        cluster.rerun(|_| ());
+        let nodes = Vec::from_iter(cluster.running.iter().map(|it| &*it.1));
+        assert_eq!(nodes, ["b", "c"], "{has_steps}");
+    }
+}
+
 #[test]
 fn run_of_which_only_a_retry_without_a_node_remains_needs_consent() {
-    let job =
-        json!({ "schedule": "0 13 * * *", "retries": 1, "retry_delay": "1m", "retry_on": "other" });
+    let job = retried_on("other");
     let mut cluster = night(&[job]);
     let limits = Limits { rows_per_job: 1, ..Limits::default() };
     cluster.store = Store::open(MemoryBackend::new(), limits).unwrap();
@@ -423,8 +465,7 @@ fn run_of_which_only_a_retry_without_a_node_remains_needs_consent() {
 fn retry_without_its_first_attempt_names_the_node_only_if_it_has_stayed() {
     let whole = "Lost job: whole run";
     for (on, expected) in [("same", "job: on c"), ("other", whole), ("any", whole)] {
-        let job =
-            json!({ "schedule": "0 13 * * *", "retries": 1, "retry_delay": "1m", "retry_on": on });
+        let job = if on == "same" { for_all_nodes(on) } else { retried_on(on) };
         let mut cluster = night(&[job]);
         let limits = Limits { rows_per_job: 1, ..Limits::default() };
         cluster.store = Store::open(MemoryBackend::new(), limits).unwrap();
@@ -439,8 +480,7 @@ fn retry_without_its_first_attempt_names_the_node_only_if_it_has_stayed() {
 
 #[test]
 fn failed_retry_on_another_node_does_not_repeat_the_work_of_that_one() {
-    let mut cluster =
-        night(&[json!({ "schedule": "0 13 * * *", "retries": 1, "retry_on": "other" })]);
+    let mut cluster = night(&[retried_on("other")]);
     cluster.end_on("a", Outcome::Failed);
     cluster.succeed("job job");
     cluster.pass(MINUTE);
@@ -452,8 +492,7 @@ fn failed_retry_on_another_node_does_not_repeat_the_work_of_that_one() {
 
 #[test]
 fn rerun_closes_the_problem_of_a_retry_that_failed_on_a_finished_node() {
-    let mut cluster =
-        night(&[json!({ "schedule": "0 13 * * *", "retries": 1, "retry_on": "other" })]);
+    let mut cluster = night(&[retried_on("other")]);
     cluster.end_on("b", Outcome::Succeeded);
     cluster.end_on("c", Outcome::Succeeded);
     cluster.fail("job");

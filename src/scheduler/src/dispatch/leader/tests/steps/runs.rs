@@ -217,7 +217,10 @@ fn job_and_step_go_through_their_nodes_in_turns() {
 
 #[test]
 fn overlapping_runs_in_turns_do_not_wait_for_each_other_when_their_job_gets_a_queue() {
-    let job = |how| json!({ "at_once": 1, "retries": 1, "retry_on": "other", "concurrency": how });
+    let job = |how| {
+        json!({ "tags": { "dc": "1:3" }, "at_once": 1, "retries": 1, "retry_on": "other",
+                "concurrency": how })
+    };
     let mut cluster = Cluster::new(job("allow"));
     let runs = [cluster.run(), cluster.run()];
     cluster.fail("job");
@@ -237,7 +240,8 @@ fn overlapping_runs_in_turns_do_not_wait_for_each_other_when_their_job_gets_a_qu
 
 #[test]
 fn forced_run_in_turns_ends_before_an_earlier_run_that_has_not_begun() {
-    let job = json!({ "at_once": 1, "retries": 1, "retry_on": "other", "concurrency": "queue" });
+    let job = json!({ "tags": { "dc": "1:3" }, "at_once": 1, "retries": 1, "retry_on": "other",
+                      "concurrency": "queue" });
     let mut cluster = Cluster::new(job);
     cluster.run();
     let (queued, forced) = (cluster.run(), cluster.ask(&json!({ "force": true })).first);
