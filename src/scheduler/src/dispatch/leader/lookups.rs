@@ -43,8 +43,8 @@ pub(super) enum Question {
     Period((Wall, Wall), Wall),
     /// The records of this called run for this time, as they are after this entry.
     Run(ExecutionId, Wall, LogIndex),
-    /// Whether a rerun of a called run for this time has lost work, as of this entry. If so, the
-    /// answer is an error.
+    /// Whether work of a called run for this time was lost unknown to its caller, as of this entry.
+    /// If so, the answer is an error.
     LostRerun(Wall, LogIndex),
 }
 
@@ -188,7 +188,7 @@ impl Leader {
             }
             Question::LostRerun(time, _) => lost_rerun_of_call(pages, time).map(|run| {
                 Answer::Error(format!(
-                    "a rerun of job {} has lost work in run {run}, which may have had its effect: \
+                    "job {} has lost work in run {run}, which may have had its effect: \
                      check it, then rerun this run with --lost",
                     job.spec.name
                 ))

@@ -283,8 +283,9 @@ fn lost_of(step: &str, key: &ItemKey, part: &Part) -> Vec<MissingPiece> {
     nodes.map(lost).collect()
 }
 
-/// Returns a run that a user has started for the work of a called run, and that has lost work. The
-/// record of the caller does not show that. A run that began afterwards has had the consent.
+/// Returns a run with lost work that the record of a caller does not show: a user has started it
+/// for the work of a called run, or it has tolerated the loss. A run that began afterwards has had
+/// the consent.
 pub(crate) fn lost_rerun_of_call(pages: &[Page], time: Wall) -> Option<ExecutionId> {
     let records = pages.iter().flat_map(|it| &it.rows).map(|it| &**it);
     let runs = Vec::from_iter(records.filter(|it| it.course.step.is_none() && it.time() == time));
@@ -299,9 +300,12 @@ pub(crate) fn lost_rerun_of_call(pages: &[Page], time: Wall) -> Option<Execution
             false => other.id > run.id && Some(other.claimed_at) >= run.finished_at,
         })
     };
-    let by_hand =
-        runs.iter().filter(|it| it.caller().is_none() && it.is_rerun() && it.id >= first_call);
-    by_hand.filter(|it| has_lost_work(it) && !is_followed(it)).map(|it| it.group).max()
+    let is_hidden = |run: &Execution| match run.caller() {
+        Some(_) => run.outcome == Outcome::Succeeded,
+        None => run.is_rerun(),
+    };
+    let hidden = runs.iter().filter(|it| is_hidden(it) && it.id >= first_call);
+    hidden.filter(|it| has_lost_work(it) && !is_followed(it)).map(|it| it.group).max()
 }
 
 /// Returns the lost work of the runs that are still open, or that do not count for their time, for

@@ -264,6 +264,22 @@ fn new_call_needs_consent_for_what_a_rerun_of_the_earlier_called_run_has_lost() 
 }
 
 #[test]
+fn new_call_needs_consent_for_a_loss_that_the_earlier_called_run_has_tolerated() {
+    for has_consent in [false, true] {
+        let mut cleanup = call("inner");
+        cleanup["run_on"] = json!("always");
+        let mut cluster = night(&[with_steps(json!([{ "name": "work" }, cleanup]))]);
+        cluster.put(json!({ "name": "inner", "steps": [{ "name": "own", "may_fail": true }] }));
+        cluster.fail("work");
+        cluster.end("own", RunResult::new(Outcome::Lost, String::new()));
+        cluster.pass(Duration::from_secs(1));
+        cluster.repair("run --for", time(NIGHT), has_consent).unwrap();
+        cluster.succeed("work");
+        assert_eq!(cluster.active(), if has_consent { "own" } else { "" });
+    }
+}
+
+#[test]
 fn work_that_is_lost_beside_a_newer_run_needs_consent() {
     for overlaps in [false, true] {
         let mut cluster = night(&[with_steps(json!([{ "name": "pay" }, { "name": "mail" }]))]);
