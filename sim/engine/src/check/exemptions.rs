@@ -40,12 +40,18 @@ exemptions! {
         "Each server deletes records by its own limits.",
     HistoryLost in "guides/recovery":
         "If no server has some part of the history, jobs continue",
+    GapFromSnapshot in "guides/recovery":
+        "If that server needs a snapshot to catch up, `history_lost` remains, even if nothing is \
+         missing.",
     RejoinAfterLoss in "guides/recovery":
         "If an agent, or a server with peers, has lost data that it had acknowledged, it can no \
          longer act under its old identity. It moves its remaining data to a directory \
          `replaced-*`, and joins as a new node.",
     HaltOnBadDisk in "guides/recovery":
         "A node also exits if a sync fails, or if it cannot read or repair its data at a start.",
+    HaltOnLostEntry in "guides/recovery":
+        "It exits too if it is so far behind that it has to read an entry from its log to apply \
+         it, and that entry is damaged.",
     HaltOfOldVersion in "reference/compatibility":
         "Older servers are rejected from then on.",
     LearnerVotes in "internals/identity":
@@ -175,6 +181,8 @@ exemptions! {
         "A mark does not cover the runs of other jobs that the marked work has called.",
     IntervalSetBack in "guides/report":
         "for a job with `@every`, before the cluster's clock was set back",
+    BeforeCreation in "guides/report":
+        "Such a time may be missing if it has no record of its own.",
     WrongClocks in "internals/guarantees":
         "The guarantees assume that a majority of the servers keeps its synced data and has \
          correct clocks.",

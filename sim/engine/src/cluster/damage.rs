@@ -244,10 +244,15 @@ impl Sim {
     /// Returns the damage that `log verify` still finds on a machine that was damaged.
     pub(super) fn unrepaired(&mut self, host: usize) -> Option<String> {
         let may_have_gap = self.cluster_checkers().last_copies.may_have_gap;
+        // A server without damage gets a gap with a snapshot. That may have been the last copy.
+        let mut stores = self.machines.iter().filter_map(|it| Some((it, it.store()?)));
+        let has_spread = stores.clone().all(|it| !it.1.gap().is_empty())
+            && stores.any(|(it, _)| !it.harm.was_any && it.lost_disks == 0);
         let machine = &mut self.machines[host];
         let is_final = machine.host.as_ref().is_some_and(|it| it.archive.accepts_gap);
         if machine.store().is_some_and(|it| !it.gap().is_empty())
             && !Exemption::HistoryLost.allows(is_final && may_have_gap)
+            && !Exemption::GapFromSnapshot.allows(is_final && has_spread)
         {
             return Some(format!("the history of {} has a gap", host_name(host)));
         }

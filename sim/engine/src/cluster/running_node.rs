@@ -647,6 +647,14 @@ impl Sim {
         let machine = &mut self.machines[index];
         let has_failed = machine.sync_failed == Some(machine.boots);
         let is_too_old = machine.level < level;
+        let cannot_apply = reason.starts_with("when Write Apply") && reason.contains("/log/");
+        if Exemption::HaltOnLostEntry.allows(machine.harm.is_promised && cannot_apply) {
+            machine.disk_faults.is_corrupt = true;
+            // So few servers need a recovery now, and the run has no final state to check.
+            if self.options.servers < 3 {
+                (self.is_over, self.is_watched) = (true, false);
+            }
+        }
         let is_excused = Exemption::HaltOfOldVersion.allows(is_too_old)
             || Exemption::HaltOnBadDisk.allows(has_failed || machine.disk_faults.is_corrupt);
         machine.was_too_old = is_too_old.then_some(machine.boots);

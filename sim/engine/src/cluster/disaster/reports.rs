@@ -64,6 +64,7 @@ pub(super) fn wrong_report(
     }
     let report = reporter.finish().jobs.pop();
     let has_gap = report.as_ref().is_some_and(|it| !it.gaps.is_empty());
+    let is_younger = report.iter().flat_map(|it| &it.notes).any(|it| it.starts_with("created at"));
     let Some(line) = report.and_then(|it| it.times?.pop()) else {
         // A backup lacks earlier schedules, calendars and default zones. Their times lie in a gap.
         let may_be_edited = |it: &Job| {
@@ -81,7 +82,9 @@ pub(super) fn wrong_report(
         let is_moved = !is_restored
             && old.spec.schedule.contains("@every")
             && (was_set_back || state.job(job).is_some_and(|it| it.anchor < old.anchor));
-        let is_excused = is_in_gap || Exemption::IntervalSetBack.allows(is_moved);
+        let is_excused = is_in_gap
+            || Exemption::IntervalSetBack.allows(is_moved)
+            || Exemption::BeforeCreation.allows(is_younger && may_have_wrong_clock);
         return (!is_excused).then(|| format!("the report does not list {time} of {job}"));
     };
     // After `job clear-history`, a cancelled time can be unknown. It still is no lost work.
