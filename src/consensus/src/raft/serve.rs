@@ -130,11 +130,8 @@ impl<M: Machine> Engine<M> {
         raft: Raft<M>,
     ) -> Result<(), Inadmissible> {
         // First of all, since openraft trusts its input: an impossible message can make it panic.
-        let Some(message) = self.admitted(peer, message)? else { return Ok(()) };
-        // A rejection would show a vote that may not be synced yet.
-        if matches!(message, Message::Vote { ballot: Ballot::Pre, .. }) && self.awaits_election() {
-            return Ok(());
-        }
+        let message = self.admitted(peer, message)?.filter(|it| !self.ignores_pre_vote(it));
+        let Some(message) = message else { return Ok(()) };
         let refusal = self.refuse_pre_vote(peer, &message);
         if let Some(refusal) = refusal.or_else(|| self.refuse_in_doubt(&message)) {
             self.net.send_in(session, peer, refusal);
@@ -190,8 +187,7 @@ impl<M: Machine> Engine<M> {
                 self.on_snapshot_chunk(peer, rpc, offset, data)?;
             }
             Message::VoteReply { rpc, vote, granted, last } => {
-                let response = VoteResponse::new(vote, last, granted);
-                self.net.on_reply(peer, rpc, Reply::Vote(response));
+                self.net.on_reply(peer, rpc, Reply::Vote(VoteResponse::new(vote, last, granted)));
             }
             Message::TransferReply { rpc, refused } => {
                 self.net.on_reply(peer, rpc, Reply::Transfer(refused));
@@ -439,6 +435,12 @@ impl<M: Machine> Engine<M> {
         }
         let reply = move |(outcome, _)| Message::HeartbeatReply { rpc, outcome };
         self.serve(peer, session, serve_append(raft, request).map(move |it| it.map(reply)));
+    }
+
+    /// Returns whether a pre-vote request comes too soon after an election. A rejection would show
+    /// a vote that may not be synced yet.
+    fn ignores_pre_vote(&self, message: &Message) -> bool {
+        matches!(message, Message::Vote { ballot: Ballot::Pre, .. }) && self.awaits_election()
     }
 
     /// Returns the rejection of a pre-vote request if this voter still hears a leader. openraft
