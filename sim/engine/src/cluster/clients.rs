@@ -218,9 +218,9 @@ impl Sim {
         };
         let id = host.open(op);
         let request = self.layer.request(request);
-        // The audit log has the name of the client.
-        let is_batch = matches!(request, Request::Write(Write::Batch(_)));
-        let request = if (is_batch || matches!(requester, Requester::Client(_)))
+        // The audit log has the name of the client. A report needs its entries about time zones.
+        let is_audited = matches!(request, Request::Write(Write::Batch(_) | Write::SetTimezone(_)));
+        let request = if (is_audited || matches!(requester, Requester::Client(_)))
             && let Request::Write(write) = request
         {
             Request::WriteBy(
