@@ -41,8 +41,7 @@ exemptions! {
     HistoryLost in "guides/recovery":
         "If no server has some part of the history, jobs continue",
     GapFromSnapshot in "guides/recovery":
-        "If that server needs a snapshot to catch up, `history_lost` remains, even if nothing is \
-         missing.",
+        "or needs a snapshot to catch up, `history_lost` remains, even if nothing is missing.",
     RejoinAfterLoss in "guides/recovery":
         "If an agent, or a server with peers, has lost data that it had acknowledged, it can no \
          longer act under its old identity. It moves its remaining data to a directory \
@@ -50,8 +49,7 @@ exemptions! {
     HaltOnBadDisk in "guides/recovery":
         "A node also exits if a sync fails, or if it cannot read or repair its data at a start.",
     HaltOnLostEntry in "guides/recovery":
-        "It exits too if it is so far behind that it has to read an entry from its log to apply \
-         it, and that entry is damaged.",
+        "It exits if its log is truncated, if it cannot read an entry that it has not applied yet",
     HaltOfOldVersion in "reference/compatibility":
         "Older servers are rejected from then on.",
     LearnerVotes in "internals/identity":
