@@ -364,6 +364,16 @@ impl StepRuns {
                 && has_run(it.time());
             it.trigger == Trigger::Schedule || is_of_child && !it.is_manual() || is_backfilled
         });
+        // The previous time can lie inside a missed range, whose record names only its ends.
+        let mut spans = scheduled.clone().filter_map(|it| it.span);
+        if let Some(span) =
+            spans.find(|it| it.first < execution.time() && execution.time() <= it.last)
+            && own
+                .clone()
+                .any(|it| (span.first..execution.time()).contains(&it.time()) && has_succeeded(it))
+        {
+            return None;
+        }
         let times = scheduled.filter_map(|it| {
             let time = it.span.map_or(it.time(), |it| it.last);
             (it.outcome != Outcome::Skipped || has_run(time)).then_some((time, &it.job))
