@@ -410,6 +410,9 @@ impl From<Fault> for Detection {
             Fault::RetryOfALaterJob => {
                 by(&["what is started"]).plan("scenarios/job_replaced_before_its_retry")
             }
+            Fault::RetryOnATakenNode => by(&["runs"])
+                .plan("corpus/retry-on-a-node-that-has-done-its-part")
+                .seen_in(CRONCLAVE),
             Fault::RetryTiedToItsNode => by(&["queues"]).plan("scenarios/one_job_of_many_clients"),
             Fault::RetryWaitsForTheOldClock => {
                 by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")

@@ -385,6 +385,8 @@ faults! {
         RetryGivesWayAtOnce = "retry-gives-way-at-once",
         /// A retry starts the command of a later job with the same name.
         RetryOfALaterJob = "retry-of-a-later-job",
+        /// A retry gets a node that has its own execution in the same run.
+        RetryOnATakenNode = "retry-on-a-taken-node",
         /// The retry of a job for any one node is assigned to the previous node, which may leave.
         RetryTiedToItsNode = "retry-tied-to-its-node",
         /// The pause before a retry gets longer when the clock is set back.

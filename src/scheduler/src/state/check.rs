@@ -18,7 +18,7 @@ impl State {
     pub fn check(&self) -> Result<(), BrokenInvariant> {
         let Self { catalog, runs, capacity, flows, security, alerts, writes, .. } = self;
         catalog.check(capacity.pauses())?;
-        runs.check()?;
+        runs.check(self.level)?;
         security.check()?;
         same("capacity.teams", capacity.teams(), self.teams())?;
         let open = self

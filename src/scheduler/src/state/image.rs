@@ -143,6 +143,7 @@ struct Level12Fields {
     corrections: Vec<Correction>,
     passed: Option<(Wall, Wall)>,
     former_zones: Vec<(Wall, String)>,
+    finished_nodes: Vec<(ExecutionId, Vec<NodeName>)>,
 }
 
 impl Level12Fields {
@@ -156,6 +157,7 @@ impl Level12Fields {
             && self.corrections.is_empty()
             && self.passed.is_none()
             && self.former_zones.is_empty()
+            && self.finished_nodes.is_empty()
     }
 }
 
@@ -214,6 +216,11 @@ impl Image {
                 corrections: state.incidents.corrections.clone(),
                 passed: state.incidents.passed,
                 former_zones: catalog.former_zones().to_vec(),
+                finished_nodes: Vec::from_iter(
+                    runs.finished_nodes()
+                        .iter()
+                        .map(|(id, it)| (*id, it.iter().cloned().collect())),
+                ),
             },
         }
     }
@@ -237,6 +244,7 @@ impl Image {
             corrections,
             passed,
             former_zones,
+            finished_nodes,
         } = self.level_12;
         let zones = (self.timezone, former_zones, self.zones);
         let counts = (self.tally.into(), self.totals);
@@ -271,6 +279,9 @@ impl Image {
         self.amended.iter().for_each(|(job, index)| state.flows.amend(job, *index));
         results.into_iter().for_each(|(job, it)| state.flows.set_results(&job, Some(it)));
         state.runs.restore_groups(self.groups);
+        for (group, nodes) in finished_nodes {
+            nodes.iter().for_each(|node| state.runs.note_finished_node(group, node));
+        }
         state.alerts.restore_accounts(self.accounts);
         // The queue of a step depends on its run, which has a lower id.
         self.open.into_iter().for_each(|execution| state.store_open(execution));

@@ -342,7 +342,7 @@ impl Level {
     /// run, and at which every kind of cancel reaches the lost executions of called jobs.
     pub(super) const REPLACED_LOSSES: Self = Self(12);
 
-    /// The first level at which the retries of a run on all nodes stay on their nodes.
+    /// The first level at which no retry gets a node that has another part of its run.
     pub(super) const BOUND_RETRIES: Self = Self(12);
 
     /// The newest level that this version supports.

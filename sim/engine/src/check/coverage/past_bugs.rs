@@ -1,6 +1,6 @@
 //! Detects in the log the situations in which bugs were found: [`PastBugs`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cronclave_core::dispatch::leader::OutgoingMessage;
 use cronclave_core::history::change::Change;
@@ -30,6 +30,8 @@ pub(crate) struct PastBugs {
     racing: VecDeque<(Wall, Command, Option<ExecutionId>)>,
     /// The last message of each rule and server: when its result arrives, and its end.
     messages: BTreeMap<(String, usize), (Wall, u64, Option<ExecutionId>)>,
+    /// The runs in which an execution has succeeded while another one was open.
+    partly_done: BTreeSet<ExecutionId>,
 }
 
 impl PastBugs {
@@ -63,6 +65,11 @@ impl PastBugs {
             ended = Some(execution.group);
             if let Some(job) = before.job(&execution.job) {
                 on_end(seen, before, job, execution);
+                if execution.outcome == Outcome::Succeeded
+                    && after.state.open_of(job).any(|it| it.group == execution.group)
+                {
+                    self.partly_done.insert(execution.group);
+                }
             }
         }
         self.racing.truncate(RACING_MAX);
@@ -100,6 +107,7 @@ impl PastBugs {
                         RetryRacedSibling,
                         self.racing.iter().any(|it| it.2 == Some(retry.group)),
                     );
+                    seen.note_if(RetryAfterSibling, self.partly_done.contains(&retry.group));
                     let job = before.job(&retry.job)?;
                     let mut later = before.open_of(job).filter(|it| it.group > retry.group);
                     let is_alone = job.spec.concurrency != Concurrency::Allow;

@@ -401,6 +401,9 @@ impl Case<'_> {
             });
             self.never(loses, execution, "loses the results of its good items");
         }
+        if execution.outcome == Outcome::Succeeded {
+            self.on_success(execution);
+        }
         if execution.course.cancelled.is_some() {
             let is_retried =
                 after.created().any(|it| it.attempt > 1 && it.course.after == Some(execution.id));
@@ -430,6 +433,21 @@ impl Case<'_> {
                 self.on_skipped(execution);
             }
         }
+    }
+
+    /// No node does the work of a run twice, unless it was given up as lost in between.
+    fn on_success(&mut self, execution: &Execution) {
+        let Some(node) = &execution.node else { return };
+        let mut others = self.runs.ended.range(execution.group..).map(|it| it.1);
+        let is_repeated = others.any(|it| {
+            (it.group, it.outcome) == (execution.group, Outcome::Succeeded)
+                && it.node.as_ref().is_some_and(|it| it.name == node.name)
+                && it.first_lost() != execution.first_lost()
+        });
+        let is_old = self.before.level() < Level(12)
+            || self.runs.upgraded.last().is_some_and(|it| execution.group <= *it);
+        let is_wrong = is_repeated && !Exemption::OlderLevel.allows(is_old);
+        self.never(is_wrong, execution, "repeats the work of its run on the same node");
     }
 
     /// `concurrency: replace` cancels a run only for another one that can do the work.

@@ -23,7 +23,7 @@ use cronclave_core::time::Mono;
 use super::ledger_end::BOOKED_MAX;
 use super::lent_places::awaits_lent_place;
 use super::previous_times::awaits_previous_time;
-use super::targets::{Wants, placed_as};
+use super::targets::{Wants, has_other_part, placed_as};
 use super::workflow_runs::WorkflowRuns;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::exemptions::Exemption;
@@ -471,8 +471,10 @@ pub(crate) fn has_node(
         return false;
     }
     let name = |id| availability.profile_of(id).map(|node| &node.name);
-    let may_run =
-        |id| wants.most.is_some() || expected.wants.is_none_or(|own| name(own) == name(id));
+    let may_run = |id| {
+        (wants.most.is_some() || expected.wants.is_none_or(|own| name(own) == name(id)))
+            && !has_other_part((model, availability), expected, id)
+    };
     let nodes = || {
         availability
             .up()
@@ -494,8 +496,12 @@ fn may_lack_slots(
     let nodes = nodes.map(|it| &it.profile);
     let (limited, others): (Vec<_>, Vec<_>) = nodes.partition(|it| it.max_runs.is_some());
     let siblings = || state.open().filter(|it| it.group == retry.group).flat_map(|it| &it.node);
-    let is_passed_over =
-        |id| retry.course.avoids == Some(id) || !is_well(id) || siblings().any(|it| it.id == id);
+    let is_passed_over = |id| {
+        retry.course.avoids == Some(id)
+            || !is_well(id)
+            || siblings().any(|it| it.id == id)
+            || has_other_part((model, availability), expected, id)
+    };
     let has_other = others.iter().any(|it| !is_passed_over(it.id));
     limited.iter().any(|it| !has_other || retry.course.prefers.or(expected.wants) == Some(it.id))
 }

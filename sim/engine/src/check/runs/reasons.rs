@@ -19,7 +19,7 @@ use cronclave_core::state::claim::Plan;
 use cronclave_core::time::Wall;
 
 use super::decision_context::DecisionContext;
-use super::targets::{Wants, placed_as};
+use super::targets::{Wants, has_other_part, other_parts, placed_as};
 use crate::check::exemptions::Exemption;
 use crate::check::model::steps::{Decision, GivenUp};
 use crate::check::violations::{Count, Judge, Verdict};
@@ -163,7 +163,8 @@ fn wrong_in_giving_up(
     }
     // A retry gives way to the next runs of its job if these have other nodes, and to runs that
     // wait for the same limit.
-    let holds_up_own = row.wants.is_some() && spec.concurrency != Concurrency::Allow;
+    let is_bound = row.wants.is_some() || !other_parts(context.model, row).is_empty();
+    let holds_up_own = is_bound && spec.concurrency != Concurrency::Allow;
     let gives_way = row.attempt > 1 && (holds_up_own || given.is_limited);
     if !reason.contains("gave way") || !gives_way {
         return Some("this is no valid reason to give it up");
@@ -180,7 +181,7 @@ fn has_node(context: &DecisionContext<'_>, given: &GivenUp) -> bool {
     let may_move = given.row.wants.is_none() || wants.most.is_some();
     wants.surely_met(context).into_iter().any(|id| match Some(id) == given.lost_on {
         true => given.reason.contains("node_wait"),
-        false => may_move,
+        false => may_move && !has_other_part((context.model, context.availability), &given.row, id),
     })
 }
 

@@ -12,6 +12,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::iter::successors;
 use std::time::Duration;
 
 use cronclave_core::id::NodeId;
@@ -19,10 +20,12 @@ use cronclave_core::jobs::execution::{Target, Trigger};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::state::State;
 use cronclave_core::state::claim::Plan;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use super::decision_context::DecisionContext;
 use crate::check::model::absences::ABSENCES;
+use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{Decision, Placed};
 use crate::check::nodes::availability::Availability;
@@ -244,6 +247,9 @@ fn wrong_again(context: &DecisionContext<'_>, model: &Model, placed: &Placed) ->
         return wrong;
     }
     let is_taken = |id: &NodeId| {
+        if has_other_part((model, context.availability), row, *id) {
+            return true;
+        }
         let mut siblings = model.executions.all().filter(|other| other.group == row.group);
         // The leader may have chosen before it had applied the end of a sibling.
         let is_known = |end: Wall| model.last_stamp.saturating_since(end) > COMMITTED_WITHIN;
@@ -252,6 +258,31 @@ fn wrong_again(context: &DecisionContext<'_>, model: &Model, placed: &Placed) ->
     let other =
         wants.surely_met(context).into_iter().find(|id| *id != target.id && !is_taken(id))?;
     Some(format!("the previous attempt failed there, and {other} is free"))
+}
+
+/// Returns the executions of the other nodes of a retry's run, with their retries.
+pub(crate) fn other_parts<'a>(
+    model: &'a Model,
+    retry: &ExpectedExecution,
+) -> Vec<&'a ExpectedExecution> {
+    if retry.attempt < 2 || model.level < Level(12) {
+        return Vec::new();
+    }
+    let before = |it: &&ExpectedExecution| it.cause.filter(|_| it.attempt > 1);
+    let own = successors(Some(retry), |it| model.executions.get(before(it)?));
+    let own = BTreeSet::from_iter(own.map(|it| it.id));
+    let later = model.executions.named(&retry.job).rev().take_while(|it| it.id >= retry.group);
+    later.filter(|it| it.group == retry.group && !own.contains(&it.id)).collect()
+}
+
+/// Returns whether a node has had another execution of a retry's run.
+pub(crate) fn has_other_part(
+    (model, availability): (&Model, &Availability),
+    retry: &ExpectedExecution,
+    node: NodeId,
+) -> bool {
+    let name = |id| availability.profile_of(id).map(|node| &node.name);
+    other_parts(model, retry).iter().filter_map(|it| it.node).any(|it| name(it) == name(node))
 }
 
 fn wrong_with(availability: &Availability, wants: &Wants<'_>, target: &Target) -> Option<String> {

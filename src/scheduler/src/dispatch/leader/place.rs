@@ -19,6 +19,7 @@ use super::{
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
 use crate::model::execution::{Execution, Phase, Target};
 use crate::model::job::{Concurrency, Job};
+use crate::model::node_tags::node_count;
 use crate::model::placement::Demand;
 use crate::planted::stress::{Limit, limit};
 use crate::state::Place;
@@ -469,8 +470,9 @@ impl Leader {
         // A step blocks the same runs as its workflow does, so the rules of both count.
         let (own, job) = (job, &**state.job(&execution.job)?);
         let is_step = execution.course.step.is_some();
-        let is_alone =
-            job.spec.concurrency != Concurrency::Allow && execution.node_of_lost().is_some();
+        let is_bound =
+            execution.node_of_lost().is_some() || state.has_separate_parts(execution.group);
+        let is_alone = job.spec.concurrency != Concurrency::Allow && is_bound;
         let holds_up_own =
             is_alone && state.open_of(job).any(|other| other.run() > execution.run());
         let others = (holds_up_own
@@ -494,7 +496,8 @@ impl Leader {
     }
 
     /// Returns the node for a further attempt: the one that it prefers, or else one without another
-    /// execution of the same run, and not the one to avoid, if there are other nodes.
+    /// part of the same run, and not the one to avoid, if there are other nodes. Below level 12, it
+    /// takes a node with another part if there is no other.
     ///
     /// After a lost attempt, the same node is chosen if it is connected. If it is not, another node
     /// replaces it if the job runs on only some of the matching nodes. If the job runs on all of
@@ -513,6 +516,7 @@ impl Leader {
         let taken: BTreeSet<NodeId> =
             siblings.filter_map(|other| other.node.as_ref()).map(|node| node.id).collect();
         let (mut found, count) = matching(&job.spec, nodes);
+        keep_without_part(&mut found, state, (job, execution), &step.placements);
         if let Some(node) = state.lost_before(execution).and_then(|before| before.node.as_ref())
             && !self.is_back(now, execution.id, node.id, nodes, step)
         {
@@ -678,6 +682,27 @@ fn fit_for<'a>(
     }
 }
 
+/// Removes the nodes that have another part of a retry's run. The state does not show yet what the
+/// placements of this `batch` give out.
+fn keep_without_part(
+    found: &mut Vec<&NodeView>,
+    state: &State,
+    (job, execution): (&Job, &Execution),
+    batch: &[Placement],
+) {
+    // Only its own node can have it, so the other executions of a large run need not be read.
+    if execution.node_of_lost().is_some() && node_count(&job.spec.tags).is_none() {
+        return;
+    }
+    let Some(others) = state.other_parts(execution) else { return };
+    let is_sibling = |it: &&Placement| {
+        state.open_execution(it.execution).is_some_and(|it| it.group == execution.group)
+    };
+    let given = batch.iter().filter(is_sibling).flat_map(|it| &it.targets);
+    let given = BTreeSet::from_iter(given.map(|it| it.id));
+    found.retain(|node| !others.has(node.id, &node.name) && !given.contains(&node.id));
+}
+
 /// Returns whether a node can run an execution with `node_wait`, so that this wait is over. The
 /// retry of a lost execution may still have to wait for the report of that node.
 fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
@@ -690,6 +715,7 @@ fn has_node_again(state: &State, id: ExecutionId, nodes: &[NodeView]) -> bool {
     let nodes = &*past_drains(state, execution, nodes);
     let fit = fit_for(state, &job, execution, nodes);
     let (mut found, count) = matching(&job.spec, &fit);
+    keep_without_part(&mut found, state, (&job, execution), &[]);
     if let (Some(own), None) = (execution.node_of_lost(), count) {
         found.retain(|it| it.name == own.name);
     }
@@ -703,10 +729,17 @@ fn no_node(state: &State, job: &Job, execution: &Execution, nodes: &[NodeView]) 
     if let Some(name) = absent(job, execution, nodes) {
         return Hold::NoNode { required: Some(name.clone()) }.to_string();
     }
-    match execution.node_of_lost().filter(|_| !matching(&job.spec, nodes).0.is_empty()) {
-        Some(node) => format!("only {} can run it, which is not available", node.name),
-        None => no_node_with(&job.spec, state.lease_for(execution, &job.spec).is_some(), nodes),
+    let mut found = matching(&job.spec, nodes).0;
+    if !found.is_empty() {
+        if let Some(node) = execution.node_of_lost() {
+            return format!("only {} can run it, which is not available", node.name);
+        }
+        keep_without_part(&mut found, state, (job, execution), &[]);
+        if found.is_empty() {
+            return "each available node that matches has its own execution in this run".to_owned();
+        }
     }
+    no_node_with(&job.spec, state.lease_for(execution, &job.spec).is_some(), nodes)
 }
 
 /// Returns whether another run waits for a limit for which the run of this execution counts.

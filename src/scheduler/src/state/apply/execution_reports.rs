@@ -109,6 +109,9 @@ impl State {
             // The node is back with the real result, which replaces the recorded loss.
             self.note_amendment(turn, &execution);
             self.release_limits(&execution);
+            if result.outcome == Outcome::Succeeded {
+                self.note_finished_node(&execution);
+            }
             self.correct(turn, execution, result);
         }
         Ok(Applied::Finished { retry })

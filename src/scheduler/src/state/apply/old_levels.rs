@@ -19,6 +19,7 @@ use crate::state::flows::joins::{End, Ending, Join};
 use crate::state::level::Level;
 use crate::state::reasons::Reason;
 use crate::state::run_command::RunCommand;
+use crate::state::runs::is_stranded;
 use crate::state::writes::request_ids::Key;
 use crate::time::Wall;
 
@@ -47,6 +48,9 @@ impl State {
             }
             if self.level < Level::OWN_REQUEST_IDS && level >= Level::OWN_REQUEST_IDS {
                 self.writes.forget_replaced_requests();
+            }
+            if self.level < Level::BOUND_RETRIES && level >= Level::BOUND_RETRIES {
+                self.revive_stranded_retries();
             }
             let has_tokens = self.fencing_token().is_some();
             (self.level, self.raised_by) = (level, by.to_owned());
@@ -79,6 +83,15 @@ impl State {
             self.open().filter(|it| it.course.workflow.is_some() && self.has_confined_job(it));
         for id in runs.map(|it| it.id).collect::<Vec<_>>() {
             self.runs.edit(id, |it| it.course.is_confined = true);
+        }
+    }
+
+    /// Lets the retries that were claimed without a node wait for one.
+    fn revive_stranded_retries(&mut self) {
+        for id in Vec::from_iter(self.open().filter(|it| is_stranded(it)).map(|it| it.id)) {
+            if let Some(retry) = self.take_open(id).map(Arc::unwrap_or_clone) {
+                self.store_open(Arc::new(Execution { outcome: Outcome::Waiting, ..retry }));
+            }
         }
     }
 

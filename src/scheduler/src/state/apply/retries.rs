@@ -132,10 +132,7 @@ impl State {
     /// Returns where a retry runs. In a run on all nodes, the others have their own executions, and
     /// none of them can do the work of this one.
     fn retry_on(&self, job: &Job, before: &Execution) -> RetryOn {
-        let group = self.runs.groups().get(&before.group);
-        let has_others = group.is_some_and(|it| it.open > 1 || it.succeeded > 0 || it.failed > 0);
-        let is_for_all = has_others && node_count(&job.spec.tags).is_none();
-        match is_for_all && self.level >= Level::BOUND_RETRIES {
+        match self.has_separate_parts(before.group) && node_count(&job.spec.tags).is_none() {
             true => RetryOn::Same,
             false => job.spec.rules().retry.on,
         }

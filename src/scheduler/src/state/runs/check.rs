@@ -3,18 +3,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Runs;
+use super::{Runs, is_stranded};
 use crate::model::execution::Outcome;
 use crate::state::invariants::{Checked, each, same};
+use crate::state::level::Level;
 
 impl Runs {
     /// Rebuilds the indexes and compares them, and checks the executions and their groups.
-    pub(crate) fn check(&self) -> Checked {
+    pub(crate) fn check(&self, level: Level) -> Checked {
         each("an open execution has not ended", &self.open, |id, it| {
             *id == it.id && it.outcome.is_open()
         })?;
         each("only executions that wait, and workflows, have no node", &self.open, |_, it| {
-            it.node.is_none() == (it.outcome == Outcome::Waiting || it.course.workflow.is_some())
+            let needs_none = it.outcome == Outcome::Waiting || it.course.workflow.is_some();
+            it.node.is_none() == needs_none || (level < Level::BOUND_RETRIES && is_stranded(it))
+        })?;
+        each("finished nodes belong to an open run", &self.finished_nodes, |id, _| {
+            self.groups.contains_key(id)
         })?;
         each("the run of a step is open, and in the same round", &self.open, |_, it| {
             let Some(step) = &it.course.step else { return true };
@@ -75,6 +80,9 @@ mod tests {
         finds("run of a step", |it| {
             let step = it.open().find_map(|it| it.course.step.clone()).unwrap();
             it.runs.remove_open(step.run);
+        });
+        finds("finished nodes", |it| {
+            it.runs.finished_nodes.insert(*it.runs.lost.keys().next().unwrap(), Default::default());
         });
         finds("has no result", |it| first(&mut it.runs.lost).outcome = Outcome::Failed);
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use self::executions_by_job::ByJob;
-use crate::id::{ExecutionId, JobName, NodeId};
+use crate::id::{ExecutionId, JobName, NodeId, NodeName};
 use crate::model::execution::{Execution, Outcome, Recovery};
 use crate::model::job::Job;
 use crate::model::lineage::Lineage;
@@ -27,6 +27,8 @@ pub(crate) struct Runs {
     open: OrdMap<ExecutionId, Arc<Execution>>,
     /// The runs, and parts of steps, that have open executions.
     groups: OrdMap<ExecutionId, Group>,
+    /// For each of these groups, the nodes on which a last attempt has ended.
+    finished_nodes: OrdMap<ExecutionId, OrdSet<NodeName>>,
     /// Lost executions as they were when they were given up, without reason and output. The outcome
     /// is [`Outcome::Running`] if the node has reported since that the process still runs, and
     /// [`Outcome::Claimed`] if it starts late.
@@ -59,6 +61,7 @@ impl Runs {
     readers! {
         open: OrdMap<ExecutionId, Arc<Execution>>,
         groups: OrdMap<ExecutionId, Group>,
+        finished_nodes: OrdMap<ExecutionId, OrdSet<NodeName>>,
         lost: OrdMap<ExecutionId, Arc<Execution>>,
         open_by_job: ByJob,
         lost_by_job: ByJob,
@@ -228,6 +231,13 @@ impl Runs {
         self.groups.extend(groups.into_iter().map(|group| (group.id, group)));
     }
 
+    /// Notes that a node has finished its part of a group, if that is still open.
+    pub(crate) fn note_finished_node(&mut self, group: ExecutionId, node: &NodeName) {
+        if self.groups.contains_key(&group) {
+            self.finished_nodes.entry(group).or_default().insert(node.clone());
+        }
+    }
+
     /// Counts further executions of a run that has got several nodes.
     pub(crate) fn grow_group(&mut self, id: ExecutionId, added: usize) {
         if let Some(group) = self.groups.get_mut(&id) {
@@ -291,6 +301,7 @@ impl Runs {
         if group.open > 0 {
             return None;
         }
+        self.finished_nodes.remove(&execution.group);
         self.groups.remove(&execution.group)
     }
 }
@@ -299,6 +310,12 @@ impl Runs {
 pub(crate) fn count_late_success(group: &mut Group) {
     group.failed = group.failed.saturating_sub(1);
     group.succeeded = group.succeeded.saturating_add(1);
+}
+
+/// Returns whether a retry is claimed without a node, so that nothing starts or ends it. Below
+/// level 7, that follows an attempt without a node if the job has got `retry_on: same` meanwhile.
+pub(crate) fn is_stranded(execution: &Execution) -> bool {
+    execution.is_retry() && execution.outcome == Outcome::Claimed && execution.node.is_none()
 }
 
 /// Returns the properties of an open execution by which it is indexed, queued and counted.

@@ -84,6 +84,29 @@ fn an_attempt_without_a_node_is_the_last() {
 }
 
 #[test]
+fn retry_that_an_old_level_has_claimed_without_a_node_waits_for_one_after_the_upgrade() {
+    let mut bench = Bench::default();
+    bench.raise_to(Level(6));
+    let job = |on| {
+        let mut spec = JobSpec { retries: 3, ..spec("a") };
+        spec.set_rules(Rules { retry: Retry { on, ..Retry::default() }, ..Rules::default() });
+        spec
+    };
+    bench.put(job(RetryOn::Any));
+    let run = bench.fire("a", &["n1"])[0];
+    let second = bench.finish(run, Outcome::Failed).unwrap();
+    bench.put(job(RetryOn::Same));
+    bench.run(Command::Place(vec![Placement::given_up(second, "no node answers".to_owned())]));
+    let third = bench.state.open().next().unwrap().id;
+    assert_eq!((bench.row(third).outcome, &bench.row(third).node), (Outcome::Claimed, &None));
+    bench.raise_to(Level::KNOWN);
+    assert_eq!(Vec::from_iter(bench.state.waiting().map(|it| it.id)), [third]);
+    bench.place_on(third, "n2");
+    bench.finish(third, Outcome::Succeeded);
+    assert_eq!((bench.state.open_count(), bench.job("a").status), (0, JobStatus::Success));
+}
+
+#[test]
 fn lost_attempt_that_is_cancelled_later_decides_over_its_retry_without_a_node() {
     let mut bench = Bench::retrying(1, Retry::default());
     let run = bench.fire("a", &["n1"])[0];

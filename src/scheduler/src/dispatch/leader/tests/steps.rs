@@ -11,6 +11,7 @@ mod links;
 mod missing_work;
 mod repeats;
 mod reruns;
+mod retry_nodes;
 mod runs;
 mod settings;
 mod timeouts;

@@ -74,7 +74,7 @@ impl Cluster {
             .map(RunCommand::MarkDone)
     }
 
-    fn end_on(&mut self, node: &str, outcome: Outcome) {
+    pub(super) fn end_on(&mut self, node: &str, outcome: Outcome) {
         let at = self.running.iter().position(|it| it.1 == node).unwrap();
         let execution = self.running.remove(at).0.execution;
         self.apply(Command::Finished { execution, result: RunResult::new(outcome, String::new()) });
@@ -404,7 +404,7 @@ fn failure_that_is_made_up_does_not_run_again_when_the_other_nodes_are_deleted()
 }
 
 fn for_all_nodes(retry_on: &str) -> Value {
-    json!({ "schedule": "0 13 * * *", "retries": 1, "retry_delay": "1m", "retry_on": retry_on })
+    json!({ "schedule": "0 13 * * *", "retries": 1, "retry_backoff": "1m", "retry_on": retry_on })
 }
 
 /// Returns a job for three nodes, whose retries can move.
@@ -412,18 +412,6 @@ fn retried_on(retry_on: &str) -> Value {
     let mut job = for_all_nodes(retry_on);
     job["tags"] = json!({ "dc": "1:3" });
     job
-}
-
-#[test]
-fn retry_of_a_run_on_all_nodes_stays_on_its_node() {
-    for (on, failed) in ["other", "any"].iter().flat_map(|on| ["a", "b", "c"].map(|it| (on, it))) {
-        let mut cluster = night(&[for_all_nodes(on)]);
-        for node in ["a", "b", "c"] {
-            cluster.end_on(node, if node == failed { Outcome::Failed } else { Outcome::Succeeded });
-        }
-        cluster.pass(MINUTE * 2);
-        assert_eq!((&*cluster.active(), &*cluster.order("job").1), ("job", failed), "{on}");
-    }
 }
 
 #[test]
@@ -483,8 +471,9 @@ fn failed_retry_on_another_node_does_not_repeat_the_work_of_that_one() {
     let mut cluster = night(&[retried_on("other")]);
     cluster.end_on("a", Outcome::Failed);
     cluster.succeed("job job");
+    cluster.retry_on_finished("b");
     cluster.pass(MINUTE);
-    assert_ne!(cluster.order("job").1, "a");
+    assert_eq!(cluster.order("job").1, "b");
     cluster.fail("job");
     cluster.rerun(|_| ());
     assert_eq!((&*cluster.active(), &*cluster.order("job").1), ("job", "a"));
@@ -496,6 +485,7 @@ fn rerun_closes_the_problem_of_a_retry_that_failed_on_a_finished_node() {
     cluster.end_on("b", Outcome::Succeeded);
     cluster.end_on("c", Outcome::Succeeded);
     cluster.fail("job");
+    cluster.retry_on_finished("b");
     cluster.pass(MINUTE);
     cluster.fail("job");
     let is_listed = |it: &Cluster| {

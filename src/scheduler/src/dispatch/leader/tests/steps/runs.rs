@@ -267,6 +267,7 @@ fn retry_on_a_node_that_has_succeeded_adds_its_result_to_the_list() {
     let first = cluster.order("a").1.clone();
     cluster.give("a", json!({ "n": 1 }));
     cluster.fail("a");
+    cluster.retry_on_finished(&first);
     cluster.pass(MINUTE * 2);
     assert_eq!(cluster.order("a").1, first);
     cluster.give("a", json!({ "n": 2 }));
