@@ -2,7 +2,7 @@
 //! [`dispatch`](crate::dispatch::leader), proposes what this returns, and records the reports of
 //! the nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cronclave_scheduler::state::node_table::KnownNodes;
@@ -29,21 +29,26 @@ use crate::time::{Now, Wall};
 /// A cached list of the nodes that can run jobs. It is valid while the version of the peers, the
 /// teams and the known nodes are those that are stored with it.
 #[derive(Debug, Default)]
-pub(super) struct Nodes(Option<(u64, Teams, KnownNodes, Arc<[NodeView]>)>);
+pub(super) struct Nodes {
+    list: Option<(u64, Teams, KnownNodes, Arc<[NodeView]>)>,
+    /// Those among them that do not have this node's key yet.
+    without_key: Arc<BTreeSet<NodeId>>,
+}
 
 impl Nodes {
     /// Returns the known nodes in the leader's region, including the leader itself.
     pub(super) fn of(&mut self, context: &Context<'_>) -> Arc<[NodeView]> {
         let (version, teams) = (context.peers.version(), context.state.teams());
         let known = context.state.all_known_nodes();
-        if let Some((of, for_teams, for_known, nodes)) = &self.0
+        if let Some((of, for_teams, for_known, nodes)) = &self.list
             && (*of, for_teams) == (version, teams)
             && for_known.is_same(known)
         {
             return Arc::clone(nodes);
         }
         let nodes: Arc<[NodeView]> = list(context.peers, context.state).into();
-        self.0 = Some((version, teams.clone(), known.clone(), Arc::clone(&nodes)));
+        self.list = Some((version, teams.clone(), known.clone(), Arc::clone(&nodes)));
+        self.without_key = Arc::new(context.peers.nodes_without_key());
         nodes
     }
 }
@@ -117,6 +122,7 @@ impl Lead {
             return;
         };
         let now = Now { mono: context.now.mono + self.skipped, wall };
+        leader.set_nodes_without_key(Arc::clone(&self.nodes.without_key));
         leader.set_claim_time(context.storage.claim_time());
         let mut step = leader.step(now, state, &nodes);
         let queries = leader.take_queries().into_iter();

@@ -4,7 +4,7 @@
 //! leader's. Each node names what it has stored in its Hello. So a new leader continues a rotation
 //! from the log and its sessions alone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,6 +79,13 @@ impl Peers {
     pub(in crate::node) fn has_key_of(&self, server: NodeId) -> bool {
         let both = keys_of(self.me()).zip(self.hello_of(server).and_then(keys_of));
         both.is_none_or(|(own, theirs)| own.accepts(theirs.in_use) || !self.follows(theirs))
+    }
+
+    /// Returns the connected nodes that cannot decrypt the secrets in the orders of this one.
+    pub(in crate::node) fn nodes_without_key(&self) -> BTreeSet<NodeId> {
+        let Some(own) = keys_of(self.me()) else { return BTreeSet::new() };
+        let lacks = |hello: &Hello| keys_of(hello).is_some_and(|it| !it.accepts(own.in_use));
+        self.linked().filter(|(_, it)| lacks(&it.hello)).map(|(id, _)| *id).collect()
     }
 
     /// Returns whether this node changes to a server's keys. One with `encrypt` does so only in a

@@ -110,7 +110,7 @@ impl Node {
     pub(super) fn on_dispatch(&mut self, from: NodeId, message: Dispatch) {
         match message {
             // The execution would fail, because this node cannot decrypt its secrets yet. It is
-            // fetching the key, and the leader repeats the order.
+            // fetching the key, and the leader repeats the order once it has.
             Dispatch::Order(order)
                 if !order.spec.secrets.is_empty() && !self.peers.has_key_of(from) => {}
             Dispatch::Order(order) => self.agent.on_order(self.now.wall, order),

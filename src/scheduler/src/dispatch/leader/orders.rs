@@ -14,6 +14,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::backlog::Backlog;
 use super::survivors::with_survivor;
@@ -55,6 +56,10 @@ pub(super) struct OrderScan {
     placed: Vec<ExecutionId>,
     /// Executions whose nodes refuse orders because of a full disk.
     refused: BTreeSet<ExecutionId>,
+    /// The nodes that do not have the leader's key yet, and so drop orders with secrets.
+    without_key: Arc<BTreeSet<NodeId>>,
+    /// Executions whose last order went to such a node.
+    undecryptable: BTreeSet<ExecutionId>,
 }
 
 impl OrderScan {
@@ -81,6 +86,12 @@ impl Leader {
     #[doc(hidden)]
     pub fn inherit(&mut self, state: &State) {
         self.inherited = state.applied();
+    }
+
+    /// Sets the nodes that still have to fetch the key with which this leader encrypts secrets.
+    #[doc(hidden)]
+    pub fn set_nodes_without_key(&mut self, nodes: Arc<BTreeSet<NodeId>>) {
+        self.order_scan.without_key = nodes;
     }
 
     /// Records that a node with a stalled disk has reported an execution as running. Such a node
@@ -139,6 +150,7 @@ impl Leader {
         self.sent.retain(|id, _| state.live_execution(*id).is_some());
         self.cancelled.retain(|id, _| state.live_execution(*id).is_some());
         self.order_scan.refused.retain(|id| state.live_execution(*id).is_some());
+        self.order_scan.undecryptable.retain(|id| state.live_execution(*id).is_some());
         self.heard.retain(|_, at| now.mono < *at + self.patience.lost_after);
         self.leases.tidy(state);
         let (mut looks, mut backlog) = (0, Backlog::default());
@@ -232,9 +244,12 @@ impl Leader {
             return;
         }
         // An order is repeated early if the last one cannot have worked: its session has ended, the
-        // disk was full, or it lacked a lease that is granted now and waits in `leases.unsent`.
+        // disk was full, the node lacked the key for its secrets, or it lacked a lease that is
+        // granted now and waits in `leases.unsent`.
         self.order_scan.refused.extend(node.disk_full.then_some(execution.id));
         let has_room_again = !node.disk_full && self.order_scan.refused.remove(&execution.id);
+        let lacks_key = self.order_scan.without_key.contains(&node.id);
+        let has_key_now = !lacks_key && self.order_scan.undecryptable.remove(&execution.id);
         // A provoked repeat must not fill the step, or a scan would begin again without end.
         let has_room_to_spare = step.orders.len() + 1 < limit(Limit::Orders, ORDERS_MAX);
         if let Some(&(to, at)) = self.sent.get(&execution.id)
@@ -242,6 +257,7 @@ impl Leader {
             && now.mono < at + ORDER_REPEAT
             && !(is_provoked(Rare::RepeatedOrder) && has_room_to_spare)
             && !has_room_again
+            && !has_key_now
             && !self.leases.unsent.contains_key(&execution.id)
         {
             wake_at(step, at + ORDER_REPEAT);
@@ -279,6 +295,9 @@ impl Leader {
                 // Repeated orders must not count again, or the node would seem overloaded.
                 if self.sent.insert(execution.id, (session, now.mono)).is_none() {
                     self.backlog.add(state, execution);
+                }
+                if lacks_key && !spec.secrets.is_empty() {
+                    self.order_scan.undecryptable.insert(execution.id);
                 }
                 let slots = execution.course.slots;
                 step.orders.push((node.id, Order { term: self.term, spec, slots }));

@@ -397,6 +397,24 @@ fn an_agent_that_cannot_end_executions_is_ordered_what_it_may_not_have_started()
 }
 
 #[test]
+fn order_with_secrets_is_repeated_as_soon_as_its_node_has_the_key() {
+    for (command, repeats) in [("${secret:a}", 1), ("true", 0)] {
+        let mut bench = Bench::new(&[("alpha", &[])]);
+        let secret = Secret { sealed: vec![1], jobs: Vec::new(), set: Wall::EPOCH, users: None };
+        let (name, secret) = ("a".to_owned(), Some(Arc::new(secret)));
+        bench.apply(Command::Rule(ClusterRule::Secret { name, secret }));
+        let executor_config = StringMap::from([("command".into(), command.into())]);
+        bench.put_with("@every 10s", |spec| JobSpec { executor_config, ..spec });
+        bench.leader.set_nodes_without_key(Arc::new([bench.nodes[0].id].into()));
+        bench.pass(Duration::from_secs(10));
+        bench.claim();
+        assert_eq!([(); 2].map(|()| bench.step().orders.len()), [1, 0]);
+        bench.leader.set_nodes_without_key(Arc::default());
+        assert_eq!([(); 2].map(|()| bench.step().orders.len()), [repeats, 0], "{command}");
+    }
+}
+
+#[test]
 fn a_node_gets_the_secrets_that_its_run_names_and_its_job_may_use() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     for (name, jobs) in [("a", &[][..]), ("b", &["j*"]), ("c", &["other"]), ("d", &[])] {
