@@ -52,6 +52,9 @@ use crate::verdict::recent::RecentAccounts;
 /// The fields of an [`Image`] before its jobs.
 type Head = (Option<LogIndex>, Wall, Option<ClusterId>, String, Vec<(NodeName, NodeRecord)>);
 
+/// The nodes of the parts of one run.
+type PartNodes = Vec<(ExecutionId, Vec<NodeName>)>;
+
 /// The state as it is written to a snapshot. It has plain lists, because the decoders of the
 /// persistent maps trust the length that the input claims.
 #[derive(Serialize, Deserialize)]
@@ -143,7 +146,7 @@ struct Level12Fields {
     corrections: Vec<Correction>,
     passed: Option<(Wall, Wall)>,
     former_zones: Vec<(Wall, String)>,
-    finished_nodes: Vec<(ExecutionId, Vec<NodeName>)>,
+    part_nodes: Vec<(ExecutionId, PartNodes)>,
 }
 
 impl Level12Fields {
@@ -157,7 +160,7 @@ impl Level12Fields {
             && self.corrections.is_empty()
             && self.passed.is_none()
             && self.former_zones.is_empty()
-            && self.finished_nodes.is_empty()
+            && self.part_nodes.is_empty()
     }
 }
 
@@ -216,11 +219,7 @@ impl Image {
                 corrections: state.incidents.corrections.clone(),
                 passed: state.incidents.passed,
                 former_zones: catalog.former_zones().to_vec(),
-                finished_nodes: Vec::from_iter(
-                    runs.finished_nodes()
-                        .iter()
-                        .map(|(id, it)| (*id, it.iter().cloned().collect())),
-                ),
+                part_nodes: runs.part_nodes().iter().map(|(id, it)| (*id, entries(it))).collect(),
             },
         }
     }
@@ -244,7 +243,7 @@ impl Image {
             corrections,
             passed,
             former_zones,
-            finished_nodes,
+            part_nodes,
         } = self.level_12;
         let zones = (self.timezone, former_zones, self.zones);
         let counts = (self.tally.into(), self.totals);
@@ -279,9 +278,7 @@ impl Image {
         self.amended.iter().for_each(|(job, index)| state.flows.amend(job, *index));
         results.into_iter().for_each(|(job, it)| state.flows.set_results(&job, Some(it)));
         state.runs.restore_groups(self.groups);
-        for (group, nodes) in finished_nodes {
-            nodes.iter().for_each(|node| state.runs.note_finished_node(group, node));
-        }
+        part_nodes.into_iter().for_each(|(id, it)| state.runs.restore_part_nodes(id, it.into()));
         state.alerts.restore_accounts(self.accounts);
         // The queue of a step depends on its run, which has a lower id.
         self.open.into_iter().for_each(|execution| state.store_open(execution));

@@ -342,7 +342,8 @@ impl Level {
     /// run, and at which every kind of cancel reaches the lost executions of called jobs.
     pub(super) const REPLACED_LOSSES: Self = Self(12);
 
-    /// The first level at which no retry gets a node that has another part of its run.
+    /// The first level at which no retry gets a node that has had another part of its run, and at
+    /// which a drain lets a retry return to the only node that it can have.
     pub(super) const BOUND_RETRIES: Self = Self(12);
 
     /// The newest level that this version supports.

@@ -2,6 +2,7 @@
 //! watches the processes. Each method states its rules.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -435,19 +436,24 @@ impl Case<'_> {
         }
     }
 
-    /// No node does the work of a run twice, unless it was given up as lost in between.
+    /// The work of a run succeeds only on a node that has had no other share of it. So a run for
+    /// two nodes succeeds on two, and a rerun on a failed node repeats nothing.
     fn on_success(&mut self, execution: &Execution) {
         let Some(node) = &execution.node else { return };
-        let mut others = self.runs.ended.range(execution.group..).map(|it| it.1);
-        let is_repeated = others.any(|it| {
-            (it.group, it.outcome) == (execution.group, Outcome::Succeeded)
+        let ended = &self.runs.ended;
+        let before = |it: &&Execution| it.course.after.filter(|_| it.attempt > 1);
+        let own = successors(Some(execution), |it| ended.get(&before(it)?).map(|it| &**it));
+        let own = BTreeSet::from_iter(own.map(|it| it.id));
+        let is_repeated = ended.range(execution.group..).any(|(id, it)| {
+            it.group == execution.group
                 && it.node.as_ref().is_some_and(|it| it.name == node.name)
+                && !own.contains(id)
                 && it.first_lost() != execution.first_lost()
         });
         let is_old = self.before.level() < Level(12)
             || self.runs.upgraded.last().is_some_and(|it| execution.group <= *it);
         let is_wrong = is_repeated && !Exemption::OlderLevel.allows(is_old);
-        self.never(is_wrong, execution, "repeats the work of its run on the same node");
+        self.never(is_wrong, execution, "succeeds on a node with another share of its run");
     }
 
     /// `concurrency: replace` cancels a run only for another one that can do the work.

@@ -174,10 +174,11 @@ pub(crate) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
     Ok(work.await.expect("the state is only ever read"))
 }
 
-/// Returns whether an execution has the node with this name, or is a workflow that needs it.
+/// Returns whether an execution has the node with this name, or is a workflow or a retry that
+/// needs it.
 pub(crate) fn is_on(state: &State, execution: &Execution, node: &str) -> bool {
     execution.node.as_ref().is_some_and(|it| it.name.as_str() == node)
-        || (execution.course.workflow.is_some()
+        || ((execution.course.workflow.is_some() || execution.is_retry())
             && NodeName::new(node).is_ok_and(|node| state.run_needs_node(execution, &node)))
 }
 

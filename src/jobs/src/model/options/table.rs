@@ -133,8 +133,9 @@ options! {
 
     /// The node of the retry: the `same` one, an `other` one if there is any, or `any` that matches
     /// the tags. With `same`, a job for a number of nodes (`role: db:1`) gets another node if its
-    /// own is gone or stopping when the retry is due. A retry never gets a node that has its own
-    /// execution in the same run, so in a run on all matching nodes it stays on its node.
+    /// own is gone, stopping or drained when the retry is due. A retry never gets a node that has
+    /// had its own execution in the same run, so in a run on all matching nodes it stays where it
+    /// is.
     retry_on: RetryOn => Option<&'static str>,
         default "`same`", level 3, section "Retries", field retry.on;
 

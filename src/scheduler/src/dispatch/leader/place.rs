@@ -682,8 +682,8 @@ fn fit_for<'a>(
     }
 }
 
-/// Removes the nodes that have another part of a retry's run. The state does not show yet what the
-/// placements of this `batch` give out.
+/// Removes the nodes that belong to another part of a retry's run. The state does not show yet what
+/// the placements of this `batch` give out.
 fn keep_without_part(
     found: &mut Vec<&NodeView>,
     state: &State,
@@ -694,13 +694,16 @@ fn keep_without_part(
     if execution.node_of_lost().is_some() && node_count(&job.spec.tags).is_none() {
         return;
     }
-    let Some(others) = state.other_parts(execution) else { return };
+    if !execution.is_retry() || !state.has_separate_parts(execution.group) {
+        return;
+    }
+    let others = state.nodes_of_other_parts(execution);
     let is_sibling = |it: &&Placement| {
         state.open_execution(it.execution).is_some_and(|it| it.group == execution.group)
     };
     let given = batch.iter().filter(is_sibling).flat_map(|it| &it.targets);
     let given = BTreeSet::from_iter(given.map(|it| it.id));
-    found.retain(|node| !others.has(node.id, &node.name) && !given.contains(&node.id));
+    found.retain(|node| !others.contains(&node.name) && !given.contains(&node.id));
 }
 
 /// Returns whether a node can run an execution with `node_wait`, so that this wait is over. The

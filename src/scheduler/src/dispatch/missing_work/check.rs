@@ -149,7 +149,15 @@ impl Findings {
 
     /// Adds the nodes on which a run without steps has succeeded.
     fn add_nodes(&mut self, time: &TimeRecords, only: Option<&[NodeName]>) {
-        for (node, run) in time.account.finished_nodes() {
+        let mut finished = time.account.finished_nodes();
+        // The account knows a retry by the node of its first attempt, wherever it has run.
+        let retries = time.records.iter().filter(|it| {
+            it.is_retry() && it.outcome == Outcome::Succeeded && time.account.counts(it)
+        });
+        if only.is_some() {
+            finished.extend(retries.filter_map(|it| Some((&it.node.as_ref()?.name, it.group))));
+        }
+        for (node, run) in finished {
             if only.is_none_or(|only| only.contains(node)) {
                 let piece =
                     MissingPiece { node: Some(node.to_string()), ..MissingPiece::default() };

@@ -223,7 +223,8 @@ impl Work {
     }
 
     fn add_nodes(&mut self, state: &State, job: &Job, time: &TimeRecords, terms: &Terms) {
-        let (mut missing, keeps) = (time.account.missing(), time.account.has_work_to_keep());
+        let keeps = time.account.has_work_to_keep() || may_lack_nodes(state, job, time);
+        let mut missing = time.account.missing();
         if lacks_first_node(job, time, &missing) {
             missing = vec![Missing { node: None, is_lost: true }];
         }
@@ -306,6 +307,15 @@ impl Work {
         run.round = self.rest.round.map(|it| (it.record, it.round));
         run
     }
+}
+
+/// Returns whether `job clear-history` may have deleted the success of one node while its run went
+/// on with others.
+fn may_lack_nodes(state: &State, job: &Job, time: &TimeRecords) -> bool {
+    let mut placed = time.records.iter().filter(|it| it.node.is_some() && time.account.counts(it));
+    node_count(&job.spec.tags) != Some(1)
+        && !job.spec.is_workflow()
+        && placed.any(|it| state.was_cleared_during(&job.spec.name, it))
 }
 
 /// Returns whether the `missing` work may be that of other nodes: the history has deleted the

@@ -109,9 +109,6 @@ impl State {
             // The node is back with the real result, which replaces the recorded loss.
             self.note_amendment(turn, &execution);
             self.release_limits(&execution);
-            if result.outcome == Outcome::Succeeded {
-                self.note_finished_node(&execution);
-            }
             self.correct(turn, execution, result);
         }
         Ok(Applied::Finished { retry })
@@ -150,6 +147,10 @@ impl State {
         // The retry is opened by the same entry, so a change of the leader cannot lose it.
         let again = execution.attempt <= job.spec.retries && self.may_try_again(&job, &execution);
         let retry = again.then(|| self.open_retry(turn, &job, &execution));
+        if self.has_separate_parts(execution.group) || (again && self.level >= Level::BOUND_RETRIES)
+        {
+            self.runs.note_part_node(&execution, retry);
+        }
         // With a retry the run goes on, so child jobs and notifications still have to wait.
         let ended = if retry.is_none() { self.leave_group(&execution) } else { None };
         if execution.course.workflow.is_some() {

@@ -14,7 +14,6 @@ use crate::model::pause_scope::Scope;
 use crate::model::run_status::Group;
 use crate::state::State;
 use crate::state::capacity::is_queued;
-use crate::state::level::Level;
 
 /// Jobs.
 impl State {
@@ -107,18 +106,7 @@ impl State {
 
     /// Counts an ended execution in its group. Returns the group if it was the last open one.
     pub(super) fn leave_group(&mut self, execution: &Execution) -> Option<Group> {
-        let ended = self.runs.leave_group(execution).inspect(|_| self.release_limits(execution));
-        self.note_finished_node(execution);
-        ended
-    }
-
-    /// Keeps the retries of the other parts of a run away from the node of this execution.
-    pub(super) fn note_finished_node(&mut self, execution: &Execution) {
-        if let Some(node) = &execution.node
-            && self.level >= Level::BOUND_RETRIES
-        {
-            self.runs.note_finished_node(execution.group, &node.name);
-        }
+        self.runs.leave_group(execution).inspect(|_| self.release_limits(execution))
     }
 
     /// Remembers an execution that ended as lost.

@@ -70,8 +70,11 @@ impl State {
 
 /// Drains.
 impl State {
-    /// Returns whether a step, or a run that a step has called, may start on a drained node.
+    /// Returns whether a retry, a step or a called run may start on a drained node.
     pub(crate) fn passes_drain(&self, execution: &Execution, node: &NodeName) -> bool {
+        if self.retry_needs(execution, node) {
+            return true;
+        }
         if let Some(step) = &execution.course.step {
             let execution = self.open_execution(step.run);
             return execution.is_some_and(|execution| {
@@ -84,11 +87,25 @@ impl State {
             })
     }
 
-    /// Returns whether `execution` is a workflow that gets a node for further steps if that is
-    /// drained.
+    /// Returns whether `execution` is a workflow or a waiting retry that gets a node even if that
+    /// is drained.
     #[doc(hidden)]
     pub fn run_needs_node(&self, execution: &Execution, node: &NodeName) -> bool {
-        self.steps_need(execution, node, |_| true)
+        self.retry_needs(execution, node) || self.steps_need(execution, node, |_| true)
+    }
+
+    /// Returns whether a waiting retry has no other node than that of the attempt before it.
+    fn retry_needs(&self, retry: &Execution, name: &NodeName) -> bool {
+        if retry.node.is_some() || self.node_before(retry) != Some(name) {
+            return false;
+        }
+        let Some((node, job)) = self.known_node(name).zip(self.job_of(retry)) else { return false };
+        let is_bound = retry.node_of_lost().is_some() && node_count(&job.spec.tags).is_none();
+        let (taken, required) = (self.nodes_of_other_parts(retry), retry.required_nodes());
+        let is_free =
+            |it: &NodeName| !taken.contains(it) && (required.is_empty() || required.contains(it));
+        self.can_run(node, &job.spec)
+            && (is_bound || !self.substitutes(node, &job.spec).any(|it| is_free(&it.profile.name)))
     }
 
     /// Returns a node and the job of a run that has begun before any drain of that node. A called

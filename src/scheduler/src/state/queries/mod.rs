@@ -7,7 +7,7 @@
 //! | `runs`, [`workflows`] | open executions and backfills; the graph of the jobs |
 //! | [`placement_order`], [`quotas`] | which waiting run is next, and what its team may use |
 //! | `begun_runs` | what a workflow needs to finish: drained nodes, time, places in limits |
-//! | `run_parts` | which nodes of a run a retry must not get |
+//! | `run_parts` | the nodes that the attempts of an open run have had |
 //! | `links` | which jobs a step may run or wait for, and what it gets from them |
 //! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
 //! | `absences` | lost executions that may still run; the nodes that a run waits for |

@@ -235,6 +235,9 @@ impl State {
             |job: &JobName| self.teams().owner_of(job.as_str()).is_some_and(is_member);
         for execution in self.open().filter(|execution| is_of_teams(&execution.job)) {
             state.runs.restore_groups(self.runs.groups().get(&execution.group).copied());
+            if let Some(parts) = self.runs.part_nodes().get(&execution.group) {
+                state.runs.restore_part_nodes(execution.group, parts.clone());
+            }
             state.store_open(Arc::clone(execution));
         }
         state

@@ -1,27 +1,15 @@
-//! The nodes of a run on several nodes. Each node has one *part* of it: an execution and its
-//! retries.
+//! The nodes of the parts of a run. A *part* is a first attempt with its retries, and a run on
+//! several nodes has one for each.
+//!
+//! No two parts of a run share a node. So a node does the work once, and a rerun can continue a
+//! failed part on its first node.
 
 use std::collections::BTreeSet;
 
-use crate::id::{ExecutionId, NodeId, NodeName};
+use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::Execution;
 use crate::state::State;
 use crate::state::level::Level;
-
-/// The nodes that a retry must not get, because they would do the work of its run twice.
-#[derive(Debug, Default)]
-pub(crate) struct OtherParts<'a> {
-    /// The nodes on which another part runs, may still run, or has ended.
-    names: BTreeSet<&'a NodeName>,
-    /// The nodes to which the waiting retries of other parts return.
-    preferred: BTreeSet<NodeId>,
-}
-
-impl OtherParts<'_> {
-    pub(crate) fn has(&self, id: NodeId, name: &NodeName) -> bool {
-        self.names.contains(name) || self.preferred.contains(&id)
-    }
-}
 
 impl State {
     /// Returns whether an open run, or an item of a step, has several parts that keep their nodes
@@ -32,23 +20,20 @@ impl State {
             && group.is_some_and(|it| it.open > 1 || it.succeeded > 0 || it.failed > 0)
     }
 
-    /// Returns the nodes that belong to the other parts of a retry's run; `None` if it has none.
-    pub(crate) fn other_parts(&self, retry: &Execution) -> Option<OtherParts<'_>> {
+    /// Returns the nodes that the other parts of a retry's run have, or have had.
+    pub(crate) fn nodes_of_other_parts(&self, retry: &Execution) -> BTreeSet<&NodeName> {
         if !retry.is_retry() || !self.has_separate_parts(retry.group) {
-            return None;
+            return BTreeSet::new();
         }
-        let runs = &self.runs;
-        let open = runs.open_by_job().of(&retry.job).filter_map(|id| runs.open().get(&id));
-        let lost = runs.lost_by_job().of(&retry.job).rev().take_while(|id| *id >= retry.group);
-        let mut parts = OtherParts::default();
-        for other in open.chain(lost.filter_map(|id| runs.lost().get(&id))) {
-            if other.group == retry.group && other.first_lost() != retry.first_lost() {
-                let node = other.node.as_ref().or(other.node_of_lost());
-                parts.names.extend(node.map(|it| &it.name));
-                parts.preferred.extend(other.course.prefers.filter(|_| other.node.is_none()));
-            }
-        }
-        parts.names.extend(runs.finished_nodes().get(&retry.group).into_iter().flatten());
-        Some(parts)
+        let open = self.runs.open_by_job().of(&retry.job).filter_map(|id| self.open_execution(id));
+        let open = open.filter(|it| it.group == retry.group && it.id != retry.id);
+        let parts = self.runs.part_nodes().get(&retry.group).into_iter().flatten();
+        let former = parts.filter(|(newest, _)| **newest != retry.id).flat_map(|(_, it)| it);
+        open.flat_map(|it| &it.node).map(|it| &it.name).chain(former).collect()
+    }
+
+    /// Returns the node of the attempt before a retry.
+    pub(super) fn node_before(&self, retry: &Execution) -> Option<&NodeName> {
+        self.runs.part_nodes().get(&retry.group)?.get(&retry.id)?.last()
     }
 }

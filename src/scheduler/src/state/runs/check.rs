@@ -18,7 +18,7 @@ impl Runs {
             let needs_none = it.outcome == Outcome::Waiting || it.course.workflow.is_some();
             it.node.is_none() == needs_none || (level < Level::BOUND_RETRIES && is_stranded(it))
         })?;
-        each("finished nodes belong to an open run", &self.finished_nodes, |id, _| {
+        each("the nodes of parts belong to an open run", &self.part_nodes, |id, _| {
             self.groups.contains_key(id)
         })?;
         each("the run of a step is open, and in the same round", &self.open, |_, it| {
@@ -81,8 +81,8 @@ mod tests {
             let step = it.open().find_map(|it| it.course.step.clone()).unwrap();
             it.runs.remove_open(step.run);
         });
-        finds("finished nodes", |it| {
-            it.runs.finished_nodes.insert(*it.runs.lost.keys().next().unwrap(), Default::default());
+        finds("nodes of parts", |it| {
+            it.runs.part_nodes.insert(*it.runs.lost.keys().next().unwrap(), Default::default());
         });
         finds("has no result", |it| first(&mut it.runs.lost).outcome = Outcome::Failed);
     }

@@ -21,14 +21,18 @@ use crate::time::Wall;
 /// are.
 pub const LOST_COUNT_MAX: usize = 16_384;
 
+/// The nodes that a first attempt and its retries have had, the latest one last, by the id of the
+/// newest of these attempts.
+type PartNodes = OrdMap<ExecutionId, Vec<NodeName>>;
+
 /// The open and the lost executions, with their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Runs {
     open: OrdMap<ExecutionId, Arc<Execution>>,
     /// The runs, and parts of steps, that have open executions.
     groups: OrdMap<ExecutionId, Group>,
-    /// For each of these groups, the nodes on which a last attempt has ended.
-    finished_nodes: OrdMap<ExecutionId, OrdSet<NodeName>>,
+    /// The nodes on which attempts of these groups have ended.
+    part_nodes: OrdMap<ExecutionId, PartNodes>,
     /// Lost executions as they were when they were given up, without reason and output. The outcome
     /// is [`Outcome::Running`] if the node has reported since that the process still runs, and
     /// [`Outcome::Claimed`] if it starts late.
@@ -61,7 +65,7 @@ impl Runs {
     readers! {
         open: OrdMap<ExecutionId, Arc<Execution>>,
         groups: OrdMap<ExecutionId, Group>,
-        finished_nodes: OrdMap<ExecutionId, OrdSet<NodeName>>,
+        part_nodes: OrdMap<ExecutionId, PartNodes>,
         lost: OrdMap<ExecutionId, Arc<Execution>>,
         open_by_job: ByJob,
         lost_by_job: ByJob,
@@ -231,11 +235,19 @@ impl Runs {
         self.groups.extend(groups.into_iter().map(|group| (group.id, group)));
     }
 
-    /// Notes that a node has finished its part of a group, if that is still open.
-    pub(crate) fn note_finished_node(&mut self, group: ExecutionId, node: &NodeName) {
-        if self.groups.contains_key(&group) {
-            self.finished_nodes.entry(group).or_default().insert(node.clone());
-        }
+    /// Takes the nodes of the parts of a group from a snapshot or another state.
+    pub(crate) fn restore_part_nodes(&mut self, group: ExecutionId, parts: PartNodes) {
+        self.part_nodes.insert(group, parts);
+    }
+
+    /// Notes the node of an attempt that has ended, for its `retry` and for the other parts.
+    pub(crate) fn note_part_node(&mut self, ended: &Execution, retry: Option<ExecutionId>) {
+        let Some(node) = &ended.node else { return };
+        let parts = self.part_nodes.entry(ended.group).or_default();
+        let mut nodes = parts.remove(&ended.id).unwrap_or_default();
+        nodes.retain(|it| *it != node.name);
+        nodes.push(node.name.clone());
+        parts.insert(retry.unwrap_or(ended.id), nodes);
     }
 
     /// Counts further executions of a run that has got several nodes.
@@ -301,7 +313,7 @@ impl Runs {
         if group.open > 0 {
             return None;
         }
-        self.finished_nodes.remove(&execution.group);
+        self.part_nodes.remove(&execution.group);
         self.groups.remove(&execution.group)
     }
 }

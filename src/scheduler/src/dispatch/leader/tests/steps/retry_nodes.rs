@@ -100,7 +100,7 @@ fn retry_leaves_a_node_to_the_retry_that_returns_there() {
 }
 
 #[test]
-fn retry_avoids_the_node_of_a_lost_execution_unless_that_has_failed() {
+fn retry_avoids_the_node_of_a_lost_execution_whatever_its_result() {
     for late in [None, Some(Outcome::Succeeded), Some(Outcome::Failed)] {
         let (mut cluster, nodes) = begin("1:2", "other", false);
         let lost = cluster.running.iter().find(|it| it.1 == nodes[0]).unwrap().0.execution;
@@ -114,8 +114,7 @@ fn retry_avoids_the_node_of_a_lost_execution_unless_that_has_failed() {
         cluster.end_on(spare_node(&nodes), Outcome::Succeeded);
         cluster.end_on(&nodes[1], Outcome::Failed);
         cluster.pass(MINUTE * 2);
-        let expected = &nodes[usize::from(late != Some(Outcome::Failed))];
-        assert_eq!(&cluster.order("job").1, expected, "{late:?}");
+        assert_eq!(cluster.busy_nodes(), nodes[1..], "{late:?}");
     }
 }
 
@@ -132,4 +131,68 @@ fn retry_without_a_free_node_gives_way_to_the_next_run_and_says_why() {
     cluster.pass(MINUTE * 3 - Duration::from_millis(500));
     let why = "each available node that matches has its own execution in this run";
     assert_eq!(cluster.row(retry).reason, format!("it gave way to another run: {why}"));
+}
+
+#[test]
+fn rerun_after_moved_retries_repeats_no_work() {
+    for has_steps in [false, true] {
+        let (mut cluster, nodes) = begin("1:2", "other", has_steps);
+        cluster.end_on(&nodes[0], Outcome::Failed);
+        cluster.pass(MINUTE * 2);
+        cluster.end_on(&nodes[1], Outcome::Failed);
+        cluster.pass(MINUTE * 2);
+        cluster.end_on(spare_node(&nodes), Outcome::Failed);
+        let done = cluster.busy_nodes();
+        cluster.succeed("job");
+        cluster.rerun(|_| ());
+        assert_eq!(
+            (&done[..], &cluster.busy_nodes()[..]),
+            (&nodes[1..], &nodes[..1]),
+            "{has_steps}"
+        );
+    }
+}
+
+#[test]
+fn rerun_needs_consent_for_a_node_on_which_a_moved_retry_has_succeeded() {
+    let (mut cluster, nodes) = begin("1:2", "other", false);
+    cluster.end_on(&nodes[0], Outcome::Failed);
+    cluster.end_on(&nodes[1], Outcome::Failed);
+    cluster.retry_on_finished(&nodes[1]);
+    cluster.pass(MINUTE * 2);
+    cluster.end_on(&nodes[1], Outcome::Succeeded);
+    cluster.fail("job");
+    assert_eq!(cluster.missing(|_| ()).total, 0);
+    assert_eq!(cluster.missing(|it| it.allows_repeats = true).total, 1);
+}
+
+#[test]
+fn rerun_spares_a_node_whose_success_was_deleted_during_the_run() {
+    for failed in [0, 1] {
+        let mut cluster = night(&[json!({ "schedule": "0 13 * * *", "tags": { "dc": "1:2" } })]);
+        let nodes = cluster.busy_nodes();
+        cluster.end_on(&nodes[1 - failed], Outcome::Succeeded);
+        cluster.apply(Command::ForgetRuns { name: job_name("job") });
+        cluster.fail("job");
+        cluster.rerun(|_| ());
+        assert_eq!(cluster.busy_nodes(), [&*nodes[failed]]);
+    }
+}
+
+#[test]
+fn retry_passes_a_drain_only_if_it_has_no_other_node() {
+    for (on, has_steps) in shapes(["same", "other", "any"]) {
+        for (dc, has_spare) in [("1:3", false), ("1:2", true)] {
+            let (mut cluster, nodes) = begin(dc, on, has_steps);
+            cluster.drain(&nodes[0]);
+            cluster.end_on(&nodes[0], Outcome::Failed);
+            let (state, name) = (&cluster.bench.state, NodeName::new(&nodes[0]).unwrap());
+            let is_awaited = state.waiting().any(|it| state.run_needs_node(it, &name));
+            assert_eq!(is_awaited, !has_spare, "{dc} {on} {has_steps}");
+            cluster.finish(|_| Outcome::Succeeded);
+            cluster.pass(MINUTE * 2);
+            let expected = if has_spare { spare_node(&nodes) } else { &nodes[0] };
+            assert_eq!(cluster.busy_nodes(), [expected], "{dc} {on} {has_steps}");
+        }
+    }
 }
