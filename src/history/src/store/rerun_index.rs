@@ -8,7 +8,9 @@ use std::ops::RangeInclusive;
 use redb::{ReadTransaction, ReadableTable, Table, TableDefinition, TableError, WriteTransaction};
 
 use super::error::HistoryError;
-use super::tables::RowKey;
+use super::records::Records;
+use super::tables::{RowKey, read_sort_value};
+use crate::history::query::Sort;
 use crate::model::execution::Execution;
 use crate::time::{TICK, Wall};
 
@@ -95,8 +97,19 @@ pub(super) fn complete_from(
     }
     // The first one may be there only because it was added last.
     let table = txn.open_table(RERUNS)?;
-    let second = table.range(keys(job))?.take(2).last().transpose()?;
-    Ok(second.map(|(key, _)| Wall::from_micros(key.value().1) + TICK))
+    let Some((second, _)) = table.range(keys(job))?.take(2).last().transpose()? else {
+        return Ok(None);
+    };
+    let (_, mut micros, claim, slot) = second.value();
+    if most <= 1 {
+        // The only one may have displaced the rerun of any time that had come by its end.
+        let records = Records::read(txn)?;
+        if let Some(record) = records.get((job, claim, slot))? {
+            micros =
+                micros.max(read_sort_value(record.value(), Sort::FinishedAt)?.unwrap_or(micros));
+        }
+    }
+    Ok(Some(Wall::from_micros(micros) + TICK))
 }
 
 fn keys(job: u64) -> RangeInclusive<RerunKey> {

@@ -403,6 +403,20 @@ fn failure_that_is_made_up_does_not_run_again_when_the_other_nodes_are_deleted()
     assert_eq!((plan.total, shown(&plan)), (0, vec!["Unknown job: whole run".to_owned()]));
 }
 
+#[test]
+fn repaired_time_needs_consent_if_the_only_kept_rerun_is_for_an_earlier_one() {
+    let mut cluster = night(&[daily("job", 13)]);
+    let limits = Limits { rows_per_job: 1, ..Limits::default() };
+    cluster.store = Store::open(MemoryBackend::new(), limits).unwrap();
+    cluster.fail("job");
+    cluster.rerun(|_| ());
+    cluster.succeed("job");
+    cluster.pass(MINUTE);
+    cluster.ask(&json!({ "for": "2026-12-20" }));
+    cluster.succeed("job");
+    assert_eq!(cluster.missing(|_| ()).total, 0);
+}
+
 fn for_all_nodes(retry_on: &str) -> Value {
     json!({ "schedule": "0 13 * * *", "retries": 1, "retry_backoff": "1m", "retry_on": retry_on })
 }
