@@ -10,6 +10,7 @@ use cronclave_core::id::{ExecutionId, JobName, NodeName};
 use cronclave_core::jobs::backfill::BackfillStatus;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
 use cronclave_core::planted::stress::{Limit, limit};
@@ -25,7 +26,9 @@ use crate::check::model::absences::ABSENCES;
 use crate::check::model::cluster_rules::STEP_DETAILS;
 use crate::check::nodes::availability::Availability;
 use crate::check::runs::targets::Wants;
-use crate::check::terms::{has_label, is_confined, is_paused, is_under, owner, roots_of, team_of};
+use crate::check::terms::{
+    has_label, is_confined, is_for, is_paused, is_under, owner, refuses, roots_of, team_of,
+};
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// A node that was up this long ago is only briefly away.
@@ -560,7 +563,13 @@ impl Case<'_> {
         let (nodes, at) = (self.nodes, self.judge.at);
         let required = || execution.required_nodes().iter().filter_map(|it| state.known_node(it));
         let drained = required().filter_map(|it| Some(it.drain.as_ref()?.since)).min();
+        // The node may have gone to another team since.
+        let is_own = |it: &Arc<KnownNode>| {
+            is_for(state.teams(), it.profile.name.as_str(), &execution.job)
+                && !refuses(state.teams(), it, &execution.job)
+        };
         let is_stranded = drained > began(execution)
+            && required().all(is_own)
             && execution.reason.contains("not available")
             && state.workflow_run(execution.run()).is_some_and(|it| it.steps.len() > 1)
             && nodes.has_steady_leader(at, self.after.term)

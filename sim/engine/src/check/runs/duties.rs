@@ -85,8 +85,14 @@ pub(crate) fn duties(
         open.filter(|expected| matches!(expected.outcome, Outcome::Claimed | Outcome::Running));
     let executions = open.filter(|expected| expected.not_before <= wall).filter_map(|expected| {
         let (id, node) = (expected.id, expected.node?);
+        // With `at_once`, a node has until its turn to come back.
+        let awaits_turn = || {
+            let record = model.actual.after.open_execution(id);
+            record.is_some_and(|it| it.course.in_turn.is_some() && it.outcome == Outcome::Claimed)
+                && model.executions.waits_on_node(expected)
+        };
         match (ledger.starts.contains_key(&id), ledger.ends.contains_key(&id)) {
-            _ if !runs(node) => Some(Duty::GiveUp(id)),
+            _ if !runs(node) => (!awaits_turn()).then_some(Duty::GiveUp(id)),
             _ if !is_well(node) => None,
             (_, true) => Some(Duty::Record(id)),
             (false, false) => {

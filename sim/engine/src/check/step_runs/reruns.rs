@@ -215,7 +215,12 @@ impl Reruns {
         let is_forgotten = |done: &Execution| {
             let begins_anew = |it: &Arc<Execution>| {
                 let request = it.course.request.as_ref().filter(|_| it.id > done.id);
-                request.is_some_and(|it| it.is_by_present_schedule && it.nodes.is_empty())
+                // A child that follows a backfill belongs to it.
+                let follows = it.trigger == Trigger::Parent && rerun_of(it).is_none();
+                request.is_some_and(|it| {
+                    (it.is_by_present_schedule || (follows && it.backfill.is_some()))
+                        && it.nodes.is_empty()
+                })
             };
             Exemption::TimeForgotten
                 .allows(history != Limits::default() && earlier.iter().any(begins_anew))
