@@ -93,8 +93,11 @@ impl Account {
             .filter(|it| matches!(it.verdict, Verdict::Lost | Verdict::Unknown))
             .map(|it| &it.node)
             .collect();
-        // The first run that got nodes says which ones the time has.
-        let placed = self.whole_runs().find(|run| run.nodes.iter().all(|it| it.node.is_some()));
+        // The first run with a success says which nodes the time has, or else the first that got
+        // nodes. After a failure on all of them, a later run may have chosen others.
+        let placed = || self.whole_runs().filter(|it| it.nodes.iter().all(|it| it.node.is_some()));
+        let has_success = |run: &&RunResults| run.done_nodes().next().is_some();
+        let placed = placed().find(has_success).or_else(|| placed().next());
         let nodes: BTreeSet<_> =
             placed.into_iter().flat_map(|run| undone(run, &done)).map(|it| &it.node).collect();
         let meant = self.regular().into_iter().flat_map(|run| &run.only);

@@ -223,9 +223,8 @@ impl Work {
     }
 
     fn add_nodes(&mut self, state: &State, job: &Job, time: &TimeRecords, terms: &Terms) {
-        let keeps = time.account.has_work_to_keep() || may_lack_nodes(state, job, time);
-        let mut missing = time.account.missing();
-        if lacks_first_node(job, time, &missing) {
+        let (mut missing, keeps) = (time.account.missing(), time.account.has_work_to_keep());
+        if lacks_first_node(job, time, &missing) || may_lack_nodes(state, job, time) {
             missing = vec![Missing { node: None, is_lost: true }];
         }
         let is_selected = |it: &Missing| {
@@ -309,12 +308,12 @@ impl Work {
     }
 }
 
-/// Returns whether `job clear-history` may have deleted the success of one node while its run went
-/// on with others.
+/// Returns whether `job clear-history` may have deleted the results of some nodes of the last run,
+/// while that went on with others.
 fn may_lack_nodes(state: &State, job: &Job, time: &TimeRecords) -> bool {
-    let mut placed = time.records.iter().filter(|it| it.node.is_some() && time.account.counts(it));
+    let last = time.account.last_run();
+    let mut placed = time.records.iter().filter(|it| Some(it.group) == last && it.node.is_some());
     node_count(&job.spec.tags) != Some(1)
-        && !job.spec.is_workflow()
         && placed.any(|it| state.was_cleared_during(&job.spec.name, it))
 }
 

@@ -167,16 +167,35 @@ fn rerun_needs_consent_for_a_node_on_which_a_moved_retry_has_succeeded() {
 }
 
 #[test]
-fn rerun_spares_a_node_whose_success_was_deleted_during_the_run() {
-    for failed in [0, 1] {
+fn rerun_needs_consent_if_the_result_of_a_node_was_deleted_during_the_run() {
+    for (last, deleted) in
+        [0, 1].into_iter().flat_map(|it| [(it, Outcome::Succeeded), (it, Outcome::Failed)])
+    {
         let mut cluster = night(&[json!({ "schedule": "0 13 * * *", "tags": { "dc": "1:2" } })]);
         let nodes = cluster.busy_nodes();
-        cluster.end_on(&nodes[1 - failed], Outcome::Succeeded);
+        cluster.end_on(&nodes[1 - last], deleted);
         cluster.apply(Command::ForgetRuns { name: job_name("job") });
         cluster.fail("job");
-        cluster.rerun(|_| ());
-        assert_eq!(cluster.busy_nodes(), [&*nodes[failed]]);
+        assert_eq!(cluster.missing(|_| ()).total, 0, "{last} {deleted:?}");
+        cluster.rerun(|it| it.includes_lost = true);
+        assert_eq!(cluster.busy_nodes().len(), 2, "{last} {deleted:?}");
     }
+}
+
+#[test]
+fn second_rerun_continues_the_first_if_that_has_succeeded_on_a_new_node() {
+    let mut cluster = night(&[json!({ "schedule": "0 13 * * *", "tags": { "dc": "1:2" } })]);
+    let nodes = cluster.busy_nodes();
+    cluster.finish(|_| Outcome::Failed);
+    cluster.connect(&nodes[0], false);
+    cluster.rerun(|_| ());
+    cluster.connect(&nodes[0], true);
+    cluster.end_on(spare_node(&nodes), Outcome::Succeeded);
+    cluster.fail("job");
+    cluster.rerun(|_| ());
+    assert_eq!(cluster.busy_nodes(), nodes[1..]);
+    cluster.succeed("job");
+    cluster.assert_repaired();
 }
 
 #[test]
