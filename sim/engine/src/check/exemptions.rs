@@ -165,6 +165,8 @@ exemptions! {
          ten seconds.",
     SuccessForgotten in "guides/rerun":
         "failed, but the history may have deleted a success for that time",
+    LossRetried in "guides/rerun":
+        "Further reruns then need no flag, and can repeat what the lost execution has done.",
     StepsLost in "guides/rerun":
         "or after a job has got or lost its steps.",
     TimeForgotten in "guides/rerun":

@@ -88,11 +88,14 @@ impl OldWork {
             let is_moved = piece.time != execution.time()
                 && execution.time() <= self.data.last_stamp()
                 && it.origin.revisions.iter().any(|it| Some(LogIndex(it.0)) > self.data.applied());
+            let has_failed_in_data =
+                it.retry_failed.is_some_and(|at| Some(at) <= self.data.applied());
             let is_known = self.could_know(it, &piece) && !is_moved;
             it.has_started
                 && is_known
                 && (is_hidden || (is_done && stays_done))
                 && !Exemption::OlderLevel.allows(self.is_forgotten_plan(it))
+                && !Exemption::LossRetried.allows(is_unknown && has_failed_in_data)
         };
         let old = repeated(self.repairs.pieces.get(&piece)?, node, counts)?;
         let (id, job, outcome) = (execution.id, &execution.job, old.outcome.as_str());

@@ -76,6 +76,8 @@ pub(super) struct Try {
     pub(super) outcome: Outcome,
     pub(super) since: LogIndex,
     pub(super) has_started: bool,
+    /// The entry with which its newest attempt, a retry, has failed on a node.
+    pub(super) retry_failed: Option<LogIndex>,
     /// Whether its group is for all nodes of the piece.
     is_whole: bool,
     pub(super) origin: Origin,
@@ -125,6 +127,11 @@ impl StepRuns {
                 if let Some(it) = tries.and_then(|it| it.get_mut(&known.1))
                     && it.outcome != Outcome::Succeeded
                 {
+                    if execution.is_retry() && execution.id >= it.last {
+                        let has_run = execution.node.is_some();
+                        it.retry_failed =
+                            (has_run && execution.outcome == Outcome::Failed).then_some(index);
+                    }
                     (it.last, it.outcome, it.since) = (execution.id, execution.outcome, index);
                 }
                 self.repairs.attempts.insert(execution.id, known);
@@ -234,6 +241,7 @@ impl StepRuns {
             outcome,
             since,
             has_started: false,
+            retry_failed: None,
             is_whole,
             origin,
         };
