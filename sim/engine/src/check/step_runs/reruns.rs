@@ -213,15 +213,7 @@ impl Reruns {
         };
         // A backfill begins a time anew whose records are gone, and a rerun continues that run.
         let is_forgotten = |done: &Execution| {
-            let begins_anew = |it: &Arc<Execution>| {
-                let request = it.course.request.as_ref().filter(|_| it.id > done.id);
-                // A child that follows a backfill belongs to it.
-                let follows = it.trigger == Trigger::Parent && rerun_of(it).is_none();
-                request.is_some_and(|it| {
-                    (it.is_by_present_schedule || (follows && it.backfill.is_some()))
-                        && it.nodes.is_empty()
-                })
-            };
+            let begins_anew = |it: &Arc<Execution>| it.id > done.id && is_whole_backfill(it);
             Exemption::TimeForgotten
                 .allows(history != Limits::default() && earlier.iter().any(begins_anew))
         };
@@ -281,6 +273,14 @@ fn keeps_values(rerun: &Execution, regular: &Execution, earlier: &[Arc<Execution
         .min_by_key(|it| it.id);
     !has_begun(regular)
         && first.is_some_and(|it| it.trigger == Trigger::Parent && have_same_params(it, rerun))
+}
+
+/// Returns whether a backfill has begun a run on all its nodes, also as a child that follows it.
+fn is_whole_backfill(run: &Execution) -> bool {
+    let follows = run.trigger == Trigger::Parent && rerun_of(run).is_none();
+    run.course.request.as_ref().is_some_and(|it| {
+        (it.is_by_present_schedule || (follows && it.backfill.is_some())) && it.nodes.is_empty()
+    })
 }
 
 /// Returns whether a run may repeat `done`. If the history keeps only later runs for some nodes, it
