@@ -69,6 +69,10 @@ pub struct RunRequest {
     #[doc(hidden)]
     #[serde(default, rename = "zone@2")]
     pub zone: String,
+    /// Whether this round adds work to a run that had succeeded, and does not repeat that run.
+    #[doc(hidden)]
+    #[serde(default, rename = "adds_work@2")]
+    pub adds_work: bool,
 }
 
 /// The step that has started a run of another job, and waits for it.

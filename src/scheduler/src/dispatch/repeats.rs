@@ -98,10 +98,16 @@ pub fn plan(
     let started_at = execution.work_start().and_then(|it| it.latest).or(execution.started_at);
     let mut execution = Execution { output: Arc::from(""), started_at, ..execution.clone() };
     execution.course.workflow = None;
+    let insists = matches!(from, RepeatFrom::Start | RepeatFrom::Step(_));
     // The terms of the last round do not hold for this one.
     if let Some(request) = execution.course.request.as_mut().map(Arc::make_mut) {
         (request.spared, request.spares_lost, request.allows_repeats) = Default::default();
         request.is_without_children &= execution.trigger == Trigger::Manual;
+        request.adds_work &= !insists;
+    }
+    if execution.outcome == Outcome::Succeeded && !insists && state.level() >= Level::RECORDED_WORK
+    {
+        Arc::make_mut(execution.course.request.get_or_insert_default()).adds_work = true;
     }
     execution.course.lineage.iter_mut().for_each(|it| Arc::make_mut(it).spared.clear());
     let read_at = state.applied().unwrap_or_default();

@@ -491,6 +491,7 @@ impl Past {
         // A time that was done before has run again on request, and so do its children.
         if !insists
             && (has_succeeded
+                || work.request().adds_work
                 || execution.is_for_now()
                 || (is_usual && !account.verdict().is_success()))
         {

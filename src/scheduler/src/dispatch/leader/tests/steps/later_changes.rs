@@ -310,6 +310,27 @@ fn job_that_becomes_a_child_during_a_rerun_does_not_follow() {
     }
 }
 
+#[test]
+fn finished_child_follows_a_failed_round_of_a_done_night_only_if_that_was_a_repetition() {
+    for (from, expected) in [(RepeatFrom::Failures, ""), (RepeatFrom::Start, "child")] {
+        let (mut job, at) = (payer("job"), time(NIGHT));
+        let mut cluster = night(&[job.clone(), child("child", &["job"])]);
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["child", "mail", "pay"]);
+        job["steps"].as_array_mut().unwrap().push(json!({ "name": "new", "parents": ["mail"] }));
+        cluster.put(job);
+        let mut terms = changed!(Terms::new(false), from = from);
+        terms.version = Some(Version::Current);
+        for _ in 0..2 {
+            cluster.repair_with("rerun ID", at, &terms).unwrap();
+            cluster.finish(|it| if it == "new" { Outcome::Failed } else { Outcome::Succeeded });
+            terms.from = RepeatFrom::Failures;
+        }
+        cluster.repair_with("rerun ID", at, &terms).unwrap();
+        cluster.succeed("new");
+        assert_eq!(cluster.active(), expected);
+    }
+}
+
 /// Plans the next round of a job's run in the night.
 fn next_round(cluster: &Cluster, job: &str) -> RunCommand {
     let (state, at) = (&cluster.bench.state, time(NIGHT));
