@@ -10,6 +10,7 @@ use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use crate::collections::string_map::StringMap;
+use crate::dispatch::timing::Schedules;
 use crate::id::JobName;
 use crate::model::execution::{Execution, Outcome};
 use crate::model::job::{Job, JobSpec};
@@ -142,10 +143,19 @@ impl<'a> JobView<'a> {
     /// pauses.
     pub fn within(job: &'a Job, state: &'a State) -> Self {
         let children: Vec<&str> = state.children_of(&job.spec.name).map(JobName::as_str).collect();
+        let (retimed, paused) = (state.retimed(job), state.pauses().of(&job.spec).is_some());
+        let timed = retimed.as_ref().unwrap_or(job);
+        // During a pause, the leader does not calculate a next time that the job has asked for.
+        let next = match timed.next {
+            Some(next) if paused && next <= timed.cursor => {
+                Schedules::default().next_after(state, timed, timed.cursor)
+            }
+            next => next,
+        };
         Self {
             dependent_jobs: Some(children).filter(|names| !names.is_empty()),
-            next: state.next_of(job),
-            paused: state.pauses().of(&job.spec).is_some(),
+            next,
+            paused,
             ..Self::from(job)
         }
     }

@@ -11,6 +11,7 @@ use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_jobs::model::job::Job;
 use cronclave_jobs::model::run_status::JobStatus;
 use cronclave_scheduler::state::State;
+use cronclave_scheduler::view::JobView;
 use futures_util::future::join_all;
 
 use super::formatting::{Moment, address, lasted, link, number, run_link, zone_of};
@@ -187,7 +188,7 @@ impl Row {
                 (run_link(&spec.name, run.id), Moment(run.started_at.unwrap_or(run.due)))
             }),
             took: took.map(|took| took.to_string()).unwrap_or_default(),
-            next: job.next.map(Moment),
+            next: JobView::within(job, &look.view.state).next.map(Moment),
             state_label: look.state_label(job),
             owner: spec.owner.to_string(),
             labels: spec.metadata.iter().take(LABELS_MAX).map(label).collect(),

@@ -17,6 +17,7 @@ use crate::model::job::Job;
 use crate::model::run_status::JobStatus;
 use crate::model::text_ends::{error_line, error_line_of_level_9, head, last_line};
 use crate::schedule::format_go_duration;
+use crate::state::reasons::ReasonKind;
 use crate::time::Wall;
 use crate::verdict::recent::ACCOUNTS_KEPT;
 use crate::verdict::{Arrears, Verdict};
@@ -313,7 +314,12 @@ impl JobProblem {
     pub fn remedy(&self) -> String {
         let job = &self.job;
         if let (Some(_), Some(since)) = (self.recovered_at, self.arrears.since) {
-            return format!("run what is missing: cronclave rerun --job {job} --since {since}");
+            // A rerun leaves out the times that the misfire policy has dropped.
+            let is_dropped = ReasonKind::of(&self.reason) == Some(ReasonKind::Superseded);
+            let flag = if is_dropped { " --skipped" } else { "" };
+            return format!(
+                "run what is missing: cronclave rerun --job {job} --since {since}{flag}"
+            );
         }
         if let (None, Some(id)) = (self.recovered_at, stopped_by(&self.reason)) {
             return format!(

@@ -112,8 +112,8 @@ impl State {
         }
     }
 
-    /// Returns the next scheduled time of a job, with the changes that a pass has still to bring.
-    pub(crate) fn next_of(&self, job: &Job) -> Option<Wall> {
-        self.catalog.retimed(job).map_or(job.next, |job| job.next)
+    /// Returns a job with the changes of its times that a pass has still to bring, if any.
+    pub(crate) fn retimed(&self, job: &Job) -> Option<Job> {
+        self.catalog.retimed(job)
     }
 }

@@ -510,3 +510,30 @@ fn rerun_closes_the_problem_of_a_retry_that_failed_on_a_finished_node() {
     cluster.succeed("job");
     assert!(!is_listed(&cluster));
 }
+
+#[test]
+fn advised_rerun_includes_the_times_that_the_misfire_policy_has_dropped() {
+    let mut job = daily("job", 13);
+    (job["misfire"], job["misfire_grace"]) = (json!("latest"), json!("100h"));
+    let mut cluster = night(&[job]);
+    cluster.succeed("job");
+    cluster.pass(HOUR * 73);
+    cluster.succeed("job");
+    let advice = cluster.bench.state.problems_of(&job_name("job"))[0].remedy();
+    assert!(advice.contains("cronclave rerun"), "{advice}");
+    let plan = match advice.ends_with(" --skipped") {
+        true => cluster.missing(|it| it.includes_skipped = true),
+        false => cluster.missing(|_| ()),
+    };
+    assert_eq!(plan.runs.len(), 2, "{advice}");
+}
+
+#[test]
+fn paused_job_shows_its_next_time_after_its_times_have_changed() {
+    let mut cluster = night(&[daily("job", 13)]);
+    let (scope, reason) = (Scope::Job(job_name("job")), String::new());
+    cluster.apply(Command::Rule(ClusterRule::Pause { scope, reason, allows_edits: true }));
+    cluster.apply(Command::Settings { timezone: "America/New_York".to_owned() });
+    let next = crate::view::JobView::within(&cluster.job(), &cluster.bench.state).next;
+    assert_eq!(next, Some(time("2026-12-24T18:00:00Z")));
+}
