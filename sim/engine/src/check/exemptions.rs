@@ -165,6 +165,8 @@ exemptions! {
          ten seconds.",
     SuccessForgotten in "guides/rerun":
         "failed, but the history may have deleted a success for that time",
+    ClearedInRun in "guides/rerun":
+        "The same holds if `job clear-history` came in the middle of a run",
     LossRetried in "guides/rerun":
         "Further reruns then need no flag, and can repeat what the lost execution has done.",
     StepsLost in "guides/rerun":

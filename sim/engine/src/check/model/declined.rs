@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cronclave_core::id::{ExecutionId, JobName, LogIndex};
-use cronclave_core::jobs::execution::{Execution, Outcome, RunResult};
-use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::execution::{Execution, Outcome, RunResult, Trigger};
+use cronclave_core::jobs::job::{Concurrency, Job};
 use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
 use cronclave_core::state::level::Level;
@@ -67,6 +67,11 @@ impl Model {
         };
         let mut open: Vec<JobName> = self.declined.jobs.iter().cloned().collect();
         open.extend(actual.records.values().filter(is_beyond).map(|it| it.job.clone()));
+        // The model does not know whether a child's run or the pause of its job came first.
+        let paused = |job: &Job| [before, after].map(|it| it.pauses().of(&job.spec).is_some());
+        let new = actual.records.values().filter(|it| it.trigger == Trigger::Parent);
+        let jobs = new.filter_map(|it| after.job_of(after.open_execution(it.id)?));
+        open.extend(jobs.filter(|it| paused(it) == [false, true]).map(|it| it.spec.name.clone()));
         // A lost execution of a rerun can turn up after its run has ended.
         let found = before.found().chain(after.found());
         open.extend(found.filter(is_beyond).map(|it| it.job.clone()));
@@ -115,13 +120,10 @@ impl Model {
             let Some(ours) = ours.cloned() else { continue };
             // Its job is deleted, so it has no record.
             if self.executions.is_open(&ours) {
-                let outcome = if let Command::Finished { execution: execution_id, result } = command
-                    && *execution_id == id
-                {
-                    result.outcome
-                } else {
-                    Outcome::Cancelled
-                };
+                let mut outcome = Outcome::Cancelled;
+                if let Command::Finished { execution, result } = command {
+                    outcome = if *execution == id { result.outcome } else { outcome };
+                }
                 let result = RunResult::new(outcome, String::new());
                 self.executions.close(&ours, &result, (context.index, context.stamp), false);
                 context.steps.push(Step::Closed { id, has_row: false, is_corrected: false });
@@ -139,9 +141,8 @@ impl Model {
         if is_open && !was_open {
             context.steps.push(Step::Opened(id));
             self.rules.lent.retain(|(run, _)| *run != execution.group);
-            self.rules
-                .lent
-                .extend(execution.lent_labels().iter().map(|it| (execution.group, it.clone())));
+            let lent = execution.lent_labels().iter().map(|it| (execution.group, it.clone()));
+            self.rules.lent.extend(lent);
         } else if !is_open && was.is_some_and(|it| it != execution.outcome) {
             context.steps.push(Step::Closed { id, has_row: true, is_corrected: !was_open });
         }
@@ -156,13 +157,14 @@ impl Model {
             ours.step = self.actual.after.job_of(execution).map(|job| Arc::clone(&job.spec));
         }
         let has_waited = was.map_or(ours.attempt == 1, |it| it == Outcome::Waiting);
-        let begins = is_open && ours.outcome != Outcome::Waiting && has_waited;
+        // A round that ends at once counts too, if a lost execution of its run is live.
+        let has_begun = execution.course.workflow.as_ref().is_some_and(|it| it.start.is_some());
+        let counts = is_open || (has_begun && was_open && self.rules.kept.contains(&ours.group));
+        let begins = counts && ours.outcome != Outcome::Waiting && has_waited;
         if let Some(spec) = self.spec_of(&ours).filter(|_| begins).cloned() {
             // The checker `steps` judges how many called runs share a place.
-            let after = &self.actual.after;
-            self.rules
-                .lent
-                .retain(|(run, label)| *run != ours.group || !after.has_own_place(*run, label));
+            let (after, lent) = (&self.actual.after, &mut self.rules.lent);
+            lent.retain(|(run, label)| *run != ours.group || !after.has_own_place(*run, label));
             self.rules.begin_run(&spec, ours.group);
         }
         self.executions.replace(ours);
@@ -227,8 +229,6 @@ impl Model {
 }
 
 fn result_of(execution: &Execution) -> RunResult {
-    RunResult {
-        exit_code: execution.exit_code,
-        ..RunResult::new(execution.outcome, execution.reason.clone())
-    }
+    let result = RunResult::new(execution.outcome, execution.reason.clone());
+    RunResult { exit_code: execution.exit_code, ..result }
 }

@@ -189,6 +189,16 @@ impl Reruns {
             .is_some_and(|it| !have_same_params(it, done) && have_same_params(it, rerun))
     }
 
+    /// Returns whether a run may repeat `done` because the history was deleted in the middle of its
+    /// run. The whole job then runs, with `--lost`.
+    fn is_repeated_after_clear(&self, execution: &Execution, done: &Execution) -> bool {
+        let request = execution.course.request.as_ref();
+        let has_consent = request.is_some_and(|it| !it.spares_lost && it.nodes.is_empty());
+        let cleared = self.cleared.get(&execution.job);
+        Exemption::ClearedInRun
+            .allows(has_consent && cleared.is_some_and(|it| done.claimed_at <= *it))
+    }
+
     /// Returns what is wrong with a new run of a rerun.
     fn wrong_start(&self, state: &State, execution: &Execution, history: Limits) -> Option<String> {
         let (spec, time) = (&state.job(&execution.job)?.spec, execution.time());
@@ -222,6 +232,7 @@ impl Reruns {
         let may_lack_records = history != Limits::default() || was_cleared;
         let is_allowed = |done: &Execution| {
             is_forgotten(done)
+                || self.is_repeated_after_clear(execution, done)
                 || is_repeated_as_lost(state, execution, (done, earlier), may_lack_records)
                 || is_repeated_after_steps(state, execution, (done, earlier))
         };
