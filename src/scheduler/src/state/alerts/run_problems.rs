@@ -17,7 +17,6 @@ use crate::model::job::Job;
 use crate::model::run_status::JobStatus;
 use crate::model::text_ends::{error_line, error_line_of_level_9, head, last_line};
 use crate::schedule::format_go_duration;
-use crate::state::reasons::ReasonKind;
 use crate::time::Wall;
 use crate::verdict::recent::ACCOUNTS_KEPT;
 use crate::verdict::{Arrears, Verdict};
@@ -266,7 +265,7 @@ pub(crate) const HELD_BY_PAST: &str = "depends_on_past:";
 pub(crate) const STOPPED: &str = "the job has stopped running, ";
 
 /// Returns the active execution that such a reason names.
-fn stopped_by(reason: &str) -> Option<ExecutionId> {
+pub(crate) fn stopped_by(reason: &str) -> Option<ExecutionId> {
     let (_, rest) = reason.strip_prefix(STOPPED)?.split_once("execution ")?;
     rest.split(' ').next()?.parse().ok()
 }
@@ -307,37 +306,6 @@ impl JobProblem {
                 let node = self.node.as_ref().map_or("a node", |node| node.as_str());
                 format!("job {job} was running on {node}, which does not answer")
             }
-        }
-    }
-
-    /// Returns what to do about the problem.
-    pub fn remedy(&self) -> String {
-        let job = &self.job;
-        if let (Some(_), Some(since)) = (self.recovered_at, self.arrears.since) {
-            // A rerun leaves out the times that the misfire policy has dropped.
-            let is_dropped = ReasonKind::of(&self.reason) == Some(ReasonKind::Superseded);
-            let flag = if is_dropped { " --skipped" } else { "" };
-            return format!(
-                "run what is missing: cronclave rerun --job {job} --since {since}{flag}"
-            );
-        }
-        if let (None, Some(id)) = (self.recovered_at, stopped_by(&self.reason)) {
-            return format!(
-                "if it hangs, end it and set a timeout: cronclave job cancel {job} {id}"
-            );
-        }
-        match (self.kind, self.execution) {
-            (Kind::Failed | Kind::Overdue, Some(id)) => {
-                format!("read the output: cronclave job logs {job} {id}")
-            }
-            (Kind::Failed | Kind::Overdue, None) | (Kind::Lost | Kind::Missed | Kind::Late, _) => {
-                format!("see its runs: cronclave job history {job}")
-            }
-            (Kind::Waiting, _) if self.is_held_by_past() => {
-                format!("rerun the earlier time, or mark it as done: cronclave job history {job}")
-            }
-            (Kind::Waiting, _) => "start a node with the job's tags, or correct them".to_owned(),
-            (Kind::NodeSilent, _) => "start the node again; else the run ends as lost".to_owned(),
         }
     }
 }

@@ -35,6 +35,7 @@ mod one_time_jobs;
 pub mod permissions;
 pub mod placement_order;
 pub mod quotas;
+mod remedies;
 mod restricted_roles;
 pub(super) mod role_jobs;
 mod role_views;
