@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use cronclave_core::id::{ExecutionId, JobName, LogIndex};
 use cronclave_core::jobs::execution::{Execution, Outcome, RunResult, Trigger};
-use cronclave_core::jobs::job::{Concurrency, Job};
+use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
 use cronclave_core::state::level::Level;
@@ -68,10 +69,10 @@ impl Model {
         let mut open: Vec<JobName> = self.declined.jobs.iter().cloned().collect();
         open.extend(actual.records.values().filter(is_beyond).map(|it| it.job.clone()));
         // The model does not know whether a child's run or the pause of its job came first.
-        let paused = |job: &Job| [before, after].map(|it| it.pauses().of(&job.spec).is_some());
+        let pause = |it: &State, job: &JobName| it.pauses().get(&Scope::Job(job.clone())).is_some();
         let new = actual.records.values().filter(|it| it.trigger == Trigger::Parent);
-        let jobs = new.filter_map(|it| after.job_of(after.open_execution(it.id)?));
-        open.extend(jobs.filter(|it| paused(it) == [false, true]).map(|it| it.spec.name.clone()));
+        let jobs = new.filter(|it| it.outcome.is_open()).map(|it| &it.job);
+        open.extend(jobs.filter(|job| !pause(before, job) && pause(after, job)).cloned());
         // A lost execution of a rerun can turn up after its run has ended.
         let found = before.found().chain(after.found());
         open.extend(found.filter(is_beyond).map(|it| it.job.clone()));
@@ -120,11 +121,10 @@ impl Model {
             let Some(ours) = ours.cloned() else { continue };
             // Its job is deleted, so it has no record.
             if self.executions.is_open(&ours) {
-                let mut outcome = Outcome::Cancelled;
-                if let Command::Finished { execution, result } = command {
-                    outcome = if *execution == id { result.outcome } else { outcome };
+                let mut result = RunResult::new(Outcome::Cancelled, String::new());
+                if let Command::Finished { execution, result: given } = command {
+                    result.outcome = if *execution == id { given.outcome } else { result.outcome };
                 }
-                let result = RunResult::new(outcome, String::new());
                 self.executions.close(&ours, &result, (context.index, context.stamp), false);
                 context.steps.push(Step::Closed { id, has_row: false, is_corrected: false });
             }
