@@ -30,7 +30,7 @@ pub(super) struct HarmDone {
     pub(super) was_any: bool,
     /// Whether the damage may have hit what the node has promised, so that it may need a new id.
     pub(super) is_promised: bool,
-    /// The synced content of the log before files were lost, until the next start.
+    /// The acknowledged content of the log before files were lost, until the next start.
     pub(super) before_loss: Option<Box<Recovered>>,
     /// Whether a segment was cut since the last start.
     pub(super) is_truncated: bool,
@@ -104,6 +104,9 @@ impl Sim {
                 && survey(log).is_ok_and(|it| it.snapshot.is_some_and(|it| it.index > applied))
             {
                 log.snapshot = None;
+            }
+            if let Some((log, running)) = before.as_mut().zip(self.machines[host].host.as_ref()) {
+                running.writer.remove_unacknowledged(log);
             }
             self.crash(host, Keep::All);
             self.machines[host].harm.before_loss = before.map(Box::new);

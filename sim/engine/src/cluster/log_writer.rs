@@ -6,9 +6,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use cronclave_core::codec::log::Step;
-use cronclave_core::codec::record::Record;
+use cronclave_core::codec::record::{Record, Recovered};
 use cronclave_core::codec::superblock::SYNC_EVERY;
-use cronclave_core::id::WriteId;
+use cronclave_core::id::{LogIndex, WriteId};
 use cronclave_core::node::io::Input;
 use cronclave_core::time::Mono;
 use cronclave_disk::{LogFiles, WriteError};
@@ -47,6 +47,8 @@ pub(super) struct Writer {
     pub(super) has_failed: bool,
     /// Whether the current or the last write removes the end of the log.
     cuts: bool,
+    /// The first entry of the current or the last write, and whether it has a vote.
+    promises: (Option<LogIndex>, bool),
     /// End of the last write.
     done_at: Mono,
     /// When the current write began, or found the disk full.
@@ -65,6 +67,7 @@ impl Writer {
             is_sealed: false,
             has_failed: false,
             cuts: false,
+            promises: (None, false),
             done_at: Mono::ZERO,
             begun_at: Mono::ZERO,
         }
@@ -89,6 +92,16 @@ impl Writer {
     /// Returns whether records are being written.
     pub(super) fn is_writing(&self) -> bool {
         matches!(self.current, Some((Some(_), _)))
+    }
+
+    /// Takes the current write out of a log. Its records can be synced while the superblock is not,
+    /// and are not acknowledged before that.
+    pub(super) fn remove_unacknowledged(&self, log: &mut Recovered) {
+        if self.is_writing() {
+            let (first, has_vote) = self.promises;
+            log.entries.retain(|(index, ..)| first.is_none_or(|first| *index < first));
+            log.vote.take_if(|_| has_vote);
+        }
     }
 
     /// Returns whether the end of the log was just removed, or is about to be.
@@ -129,6 +142,10 @@ impl Sim {
         writer.current = Some((Some(write), number));
         (writer.is_sealed, writer.begun_at) = (false, self.now);
         writer.cuts = records.iter().any(|record| matches!(record, Record::Truncate { .. }));
+        let first = records
+            .iter()
+            .find_map(|it| if let Record::Entry { index, .. } = it { Some(*index) } else { None });
+        writer.promises = (first, records.iter().any(|it| matches!(it, Record::Vote(_))));
         let mut done = writer.files.begin_write(&records);
         if !self.aims.waiting.is_empty() && writer.files.steps().len() > 1 {
             done = done.and_then(|()| writer.files.step());
