@@ -335,6 +335,7 @@ ChangedTwiceWhileDue = "job changed twice while several times are due",
     QuorumSyncsSlowly = "quorum needs a disk whose syncs take a second",
     EntriesQueued = "entries queued behind others on a narrow link",
     SnapshotQueued = "snapshot sent over a narrow link",
+    RoundAfterFailedAddition = "round of a parent ends after a success and a failure",
 }
 
 /// Counts of all situations.

@@ -192,6 +192,12 @@ fn on_end(seen: &mut Coverage, before: &State, job: &Job, execution: &Execution)
             || job.last_success > Some(execution.time())
     };
     seen.note_if(OvertakenRunGivenUp, execution.reason.contains("runs behind") && is_overtaken());
+    if let [.., first, second] = execution.earlier_rounds() {
+        let has_failed_since =
+            first.outcome == Outcome::Succeeded && second.outcome != Outcome::Succeeded;
+        let has_children = before.children_of(&execution.job).next().is_some();
+        seen.note_if(RoundAfterFailedAddition, has_failed_since && has_children);
+    }
 }
 
 /// A job is saved.
