@@ -195,8 +195,8 @@ impl Reruns {
         let request = execution.course.request.as_ref();
         let has_consent = request.is_some_and(|it| !it.spares_lost && it.nodes.is_empty());
         let cleared = self.cleared.get(&execution.job);
-        Exemption::ClearedInRun
-            .allows(has_consent && cleared.is_some_and(|it| done.claimed_at <= *it))
+        let was_open = |at: &Wall| done.claimed_at <= *at && Some(*at) <= done.finished_at;
+        Exemption::ClearedInRun.allows(has_consent && cleared.is_some_and(was_open))
     }
 
     /// Returns what is wrong with a new run of a rerun.

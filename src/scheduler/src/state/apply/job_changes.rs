@@ -224,6 +224,9 @@ impl State {
         let mut job = self.job(name).map(|job| (**job).clone()).ok_or(Reject::JobNotFound)?;
         (job.success_count, job.error_count) = (0, 0);
         (job.last_success, job.last_error) = (None, None);
+        if self.level >= Level::CLEARED_HISTORIES {
+            job.recent.edit(|recent| recent.cleared_by = Some(turn.index));
+        }
         let job = Arc::new(job);
         self.store_job(turn, Arc::clone(&job));
         let awaited = self.awaited_lost(&job);

@@ -55,11 +55,6 @@ impl State {
         self.incidents.cleared.0.get(job).map(|(_, at)| *at)
     }
 
-    /// Returns whether the history of a job was deleted while this execution of it was open.
-    pub(crate) fn was_cleared_during(&self, job: &JobName, execution: &Execution) -> bool {
-        self.incidents.cleared.0.get(job).is_some_and(|(index, _)| execution.group.claim < *index)
-    }
-
     /// Returns the last corrections of a wrong date, the oldest first.
     pub(crate) fn corrections(&self) -> &[Correction] {
         &self.incidents.corrections

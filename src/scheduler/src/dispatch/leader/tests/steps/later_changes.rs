@@ -87,6 +87,26 @@ fn called_run_without_a_record_needs_consent_to_begin_anew() {
 }
 
 #[test]
+fn job_that_takes_the_name_of_a_deleted_one_reruns_only_its_failed_node() {
+    for is_cleared in [false, true] {
+        let mut cluster = night(&[json!({ "schedule": "0 13 * * *", "tags": { "dc": "1:2" } })]);
+        let nodes = cluster.busy_nodes();
+        cluster.end_on(&nodes[0], Outcome::Succeeded);
+        if is_cleared {
+            cluster.apply(Command::ForgetRuns { name: job_name("job") });
+        }
+        cluster.fail("job");
+        cluster.rename("job", "new");
+        cluster.put(json!({}));
+        cluster.apply(Command::DeleteJob { name: job_name("job") });
+        cluster.rename("new", "job");
+        assert_eq!(cluster.missing(|_| ()).total == 0, is_cleared);
+        cluster.rerun(|it| it.includes_lost = true);
+        assert_eq!(cluster.busy_nodes().len(), if is_cleared { 2 } else { 1 });
+    }
+}
+
+#[test]
 fn child_whose_history_was_deleted_follows_only_with_consent() {
     let (mut cluster, at) = (with_finished_child(), time(NIGHT));
     cluster.apply(Command::ForgetRuns { name: job_name("child") });

@@ -35,7 +35,7 @@ impl Cluster {
         self.apply(Command::Place(vec![Placement::on(retry, vec![target])]));
     }
 
-    fn busy_nodes(&self) -> Vec<String> {
+    pub(super) fn busy_nodes(&self) -> Vec<String> {
         let mut nodes = Vec::from_iter(self.running.iter().map(|it| it.1.clone()));
         nodes.sort();
         nodes
