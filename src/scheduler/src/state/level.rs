@@ -305,6 +305,10 @@ impl Level {
     /// The first level at which the state knows when the history of a job was deleted.
     pub(super) const CLEARED_HISTORIES: Self = Self(12);
 
+    /// The first level at which a job that a change makes a child stays one, even if that change
+    /// also stops sharing its parent.
+    pub(super) const NEW_CHILDREN_KEPT: Self = Self(12);
+
     /// The first level at which the steps of a run gain no rights by a later change of their job.
     pub(super) const KEPT_RIGHTS: Self = Self(12);
 

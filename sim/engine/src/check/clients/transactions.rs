@@ -150,6 +150,10 @@ impl Transactions {
                 || Exemption::PauseIsOver
                     .allows(ended_pause(&wanted.definition, state.last_stamp()).is_some())
                 || (is_renamed && saved.job().map(confined) == wanted.job().map(confined))
+                || Exemption::OlderLevel.allows(
+                    state.level() < Level(12)
+                        && is_detached(&Edit::new(wanted.clone(), saved.clone())),
+                )
                 || (has_token && wanted.job().map(confined) == Some(saved))
         };
         let missing = wanted_by(&sent.edits).find(|it| !is_saved(it));

@@ -48,7 +48,7 @@ pub(crate) struct Model {
     pub(super) owned: Owned,
     /// The role of the client whose entry is being applied, if it has shown a credential.
     pub(crate) role: Option<Role>,
-    /// During a change from level 10 on: the jobs that it saves or deletes itself.
+    /// During a change from level 10 on: the children that it saves or deletes itself.
     pub(super) edited: Option<BTreeSet<JobName>>,
     /// Whether the present change has renamed a job.
     pub(super) has_renamed: bool,

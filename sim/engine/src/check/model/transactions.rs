@@ -156,9 +156,10 @@ impl Model {
     ) -> bool {
         let (mut copy, mut steps) = (self.definitions(), Vec::new());
         let mut trial = EntryContext { steps: &mut steps, ..*context };
-        let plain = edits.iter().filter(|(it, _)| it.renames().is_none());
-        let jobs = plain.filter_map(|(it, _)| Some(it.before.job()?.name.clone()));
-        copy.edited = (self.level >= Level(10)).then(|| jobs.collect());
+        let plain = edits.iter().map(|it| &it.0).filter(|it| it.renames().is_none());
+        let new = plain.clone().filter_map(|it| it.after.job()).filter(|_| self.level >= Level(12));
+        let jobs = plain.filter_map(|it| it.before.job()).chain(new).filter(|it| it.is_child());
+        copy.edited = (self.level >= Level(10)).then(|| jobs.map(|it| it.name.clone()).collect());
         let mut saved = edits.iter().filter_map(|(it, _)| it.after.job());
         let is_outdated = self.actual.refusal() == Some(Reject::Changed);
         if !edits
@@ -217,8 +218,7 @@ impl Model {
             false => self.owned.insert(edit.after.key(), edit.after.clone()),
         };
         let seen = edit.before.job().and_then(|it| self.jobs.get(&it.name)).zip(edit.revision);
-        if seen.is_some_and(|(job, seen)| job.revision > seen && job.revision.0 != context.index.0)
-        {
+        if seen.is_some_and(|(job, at)| job.revision > at && job.revision.0 != context.index.0) {
             return false;
         }
         let command = Command::defining(&edit.after.definition, timing);

@@ -103,8 +103,10 @@ impl Turn {
 
     /// Begins a change with these edits.
     pub(super) fn begin_change<'a>(&mut self, edits: impl Iterator<Item = &'a Edit>) {
-        let jobs = edits.filter(|it| it.renames().is_none()).filter_map(|it| it.before.job());
-        let children = jobs.filter(|it| it.is_child()).map(|it| it.name.clone());
+        let has_new = self.level >= Level::NEW_CHILDREN_KEPT;
+        let plain = edits.filter(|it| it.renames().is_none());
+        let jobs = plain.flat_map(|it| [it.before.job(), it.after.job().filter(|_| has_new)]);
+        let children = jobs.flatten().filter(|it| it.is_child()).map(|it| it.name.clone());
         self.edited_children = (self.level >= Level::WHOLE_CHANGES).then(|| children.collect());
     }
 

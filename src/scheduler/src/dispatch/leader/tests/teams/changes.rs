@@ -101,6 +101,22 @@ fn unsharing_spares_the_children_that_its_change_saves_or_that_are_older_than_th
 }
 
 #[test]
+fn unsharing_spares_a_job_that_its_change_makes_a_child() {
+    for exists in [false, true] {
+        let (mut bench, child) = (two_teams(), json!({ "parents": ["data-a"] }));
+        bench.store("data-a", json!({ "shared_with": ["web"] }));
+        if exists {
+            bench.store("web-a", json!({}));
+        }
+        let edits = [saved("web-a", child.clone()), saved("data-a", json!({}))]
+            .map(|it| Edit::new(bench.state.item(&it.definition), it));
+        let timed = with_timings(&bench.state, &edits, bench.now.wall).unwrap();
+        bench.apply(Command::Transaction(Part::new(0, 1, timed)));
+        assert_eq!(stored(&bench, "web-a"), spec("web-a", child));
+    }
+}
+
+#[test]
 fn plan_shows_nodes_and_accounts_and_gives_no_rights_unasked() {
     let (mut bench, admin) = (two_teams(), Role::whole(Rank::Admin));
     bench.introduce(|it| it.restrictions = Some(Arc::default()));
