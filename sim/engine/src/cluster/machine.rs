@@ -411,6 +411,7 @@ pub(crate) fn kept(keep: Keep, draws: &mut RandomStream, unsynced: usize) -> Ran
     match keep {
         Keep::None => 0..0,
         Keep::All => 0..unsynced,
+        Keep::Half => 0..unsynced / 2,
         Keep::Torn => match draws.number(0..=2) {
             0 => 0..0,
             1 => 0..draws.index(unsynced + 1),

@@ -24,6 +24,8 @@ words! {
         All = "keep=all",
         /// Of each sector nothing, all, or its beginning, at random.
         Torn = "keep=torn",
+        /// The first half, so that a write in progress is certainly torn.
+        Half = "keep=half",
     }
 }
 
