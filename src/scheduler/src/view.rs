@@ -143,20 +143,25 @@ impl<'a> JobView<'a> {
     /// pauses.
     pub fn within(job: &'a Job, state: &'a State) -> Self {
         let children: Vec<&str> = state.children_of(&job.spec.name).map(JobName::as_str).collect();
-        let (retimed, paused) = (state.retimed(job), state.pauses().of(&job.spec).is_some());
-        let timed = retimed.as_ref().unwrap_or(job);
-        // During a pause, the leader does not calculate a next time that the job has asked for.
-        let next = match timed.next {
-            Some(next) if paused && next <= timed.cursor => {
-                Schedules::default().next_after(state, timed, timed.cursor)
-            }
-            next => next,
-        };
         Self {
             dependent_jobs: Some(children).filter(|names| !names.is_empty()),
-            next,
-            paused,
+            next: Self::next_of(job, state),
+            paused: state.pauses().of(&job.spec).is_some(),
             ..Self::from(job)
+        }
+    }
+
+    /// Returns the next scheduled time of a job, as users see it. The stored one can be outdated
+    /// after a restore, or after a change of the time zone or a calendar.
+    pub fn next_of(job: &Job, state: &State) -> Option<Wall> {
+        let retimed = state.retimed(job);
+        let job = retimed.as_ref().unwrap_or(job);
+        // During a pause, the leader does not calculate a next time that the job has asked for.
+        match job.next {
+            Some(next) if next <= job.cursor && state.pauses().of(&job.spec).is_some() => {
+                Schedules::default().next_after(state, job, job.cursor)
+            }
+            next => next,
         }
     }
 

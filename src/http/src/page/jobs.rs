@@ -188,7 +188,7 @@ impl Row {
                 (run_link(&spec.name, run.id), Moment(run.started_at.unwrap_or(run.due)))
             }),
             took: took.map(|took| took.to_string()).unwrap_or_default(),
-            next: JobView::within(job, &look.view.state).next.map(Moment),
+            next: JobView::next_of(job, &look.view.state).map(Moment),
             state_label: look.state_label(job),
             owner: spec.owner.to_string(),
             labels: spec.metadata.iter().take(LABELS_MAX).map(label).collect(),

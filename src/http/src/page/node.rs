@@ -4,6 +4,7 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use cronclave_base::time::Wall;
 use cronclave_core::node::problems::Voters;
 use cronclave_core::node::request::{Member, MemberStatus, Reply, Request};
 use cronclave_jobs::model::execution::Execution;
@@ -12,6 +13,7 @@ use cronclave_jobs::model::options::CatchUp;
 use cronclave_process::machine_usage;
 use cronclave_process::machine_usage::Usage;
 use cronclave_scheduler::state::State;
+use cronclave_scheduler::view::JobView;
 
 use super::cluster::Shown;
 use super::formatting::{Duration, Moment, Run, counted, link};
@@ -57,17 +59,17 @@ struct Only {
 }
 
 impl Only {
-    fn new(state: &State, job: &Job) -> Self {
+    fn new(state: &State, job: &Job, next: Option<Wall>) -> Self {
         let rules = job.spec.rules();
         let misfire = rules.misfire.or(state.misfire());
         let effect = match rules.node_wait.into_iter().chain(misfire.grace).min() {
-            _ if job.next.is_none() && !job.spec.is_child() => "Cannot be started".to_owned(),
+            _ if next.is_none() && !job.spec.is_child() => "Cannot be started".to_owned(),
             _ if misfire.policy == Some(CatchUp::None) => "Runs are missed".to_owned(),
             Some(wait) => format!("Runs wait for up to {}, then are missed", Duration(wait)),
             None => "Runs wait (by default for 1 hour), then are missed".to_owned(),
         };
         let name = &job.spec.name;
-        Self { job: name.to_string(), link: link(name), next: job.next.map(Moment), effect }
+        Self { job: name.to_string(), link: link(name), next: next.map(Moment), effect }
     }
 }
 
@@ -94,11 +96,11 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
         // One step that needs this node makes the whole job depend on it.
         match here.map(|spec| others.iter().any(|other| other.suits(spec))).min() {
             Some(true) => shared += 1,
-            Some(false) => only.push(job),
+            Some(false) => only.push((JobView::next_of(job, state), job)),
             None => {}
         }
     }
-    only.sort_by_key(|job| (job.next.is_none(), job.next));
+    only.sort_by_key(|(next, _)| (next.is_none(), *next));
     let open = state.live().filter(|row| row.node.as_ref().is_some_and(|it| it.id == member.id));
     let quorum = match Voters::of(&look.status).spare() {
         None | Some(0) => "The cluster has no quorum without it: no job starts on any node.",
@@ -113,7 +115,7 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
             .map(|execution| (look.run(execution), if_lost(state, execution)))
             .collect(),
         only_count: only.len(),
-        only: only.iter().take(ROWS).map(|job| Only::new(state, job)).collect(),
+        only: only.iter().take(ROWS).map(|(next, job)| Only::new(state, job, *next)).collect(),
         shared: (shared > 0).then(|| counted(shared, "job")),
         shows_usage: shows_load(&look.role, member),
         node,

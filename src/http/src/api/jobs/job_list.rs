@@ -9,6 +9,7 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
+use cronclave_base::time::Wall;
 use cronclave_core::node::request::Member;
 use cronclave_jobs::model::execution::Outcome;
 use cronclave_jobs::model::job::{Job, JobSpec};
@@ -269,8 +270,12 @@ impl Wanted {
             }
             return (jobs[page].to_vec(), total);
         }
-        let compare = |a: &&Arc<Job>, b: &&Arc<Job>| {
-            let ordering = self.sort.compare(a, b).then_with(|| a.spec.name.cmp(&b.spec.name));
+        // A next time can need a calculation, so each job gets it once.
+        let next =
+            |job: &Job| matches!(self.sort, Sort::Next).then(|| JobView::next_of(job, state))?;
+        let mut jobs: Vec<Sorted<'_>> = jobs.into_iter().map(|job| (job, next(job))).collect();
+        let compare = |a: &Sorted<'_>, b: &Sorted<'_>| {
+            let ordering = self.sort.compare(a, b).then_with(|| a.0.spec.name.cmp(&b.0.spec.name));
             self.order.apply(ordering)
         };
         // Jobs after the page need not be sorted.
@@ -279,7 +284,7 @@ impl Wanted {
             jobs.truncate(page.end);
         }
         jobs.sort_unstable_by(compare);
-        (jobs.split_off(page.start), total)
+        (jobs[page].iter().map(|(job, _)| *job).collect(), total)
     }
 
     /// Returns the jobs after the cursor, and whether there are more.
@@ -317,6 +322,9 @@ impl Wanted {
     }
 }
 
+/// A job, with its next time if the list is sorted by that.
+type Sorted<'a> = (&'a Arc<Job>, Option<Wall>);
+
 impl Sort {
     fn read(text: &str) -> Result<Self, ApiError> {
         match text {
@@ -334,7 +342,7 @@ impl Sort {
         }
     }
 
-    fn compare(self, a: &Job, b: &Job) -> Ordering {
+    fn compare(self, (a, next_a): &Sorted<'_>, (b, next_b): &Sorted<'_>) -> Ordering {
         match self {
             Self::Name => Ordering::Equal,
             Self::DisplayName => {
@@ -345,7 +353,7 @@ impl Sort {
             Self::ErrorCount => a.error_count.cmp(&b.error_count),
             Self::LastSuccess => a.last_success.cmp(&b.last_success),
             Self::LastError => a.last_error.cmp(&b.last_error),
-            Self::Next => a.next.cmp(&b.next),
+            Self::Next => next_a.cmp(next_b),
             Self::Status => health(a).cmp(&health(b)),
             Self::Owner => a.spec.owner.to_lowercase().cmp(&b.spec.owner.to_lowercase()),
         }
