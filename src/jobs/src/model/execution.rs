@@ -199,6 +199,10 @@ pub struct ExecutionDetails {
     #[doc(hidden)]
     #[serde(default, rename = "had_retry_left@2")]
     pub had_retry_left: bool,
+    /// Whether the history of its job was deleted after other nodes of its run had ended.
+    #[doc(hidden)]
+    #[serde(default, rename = "lacks_other_nodes@2")]
+    pub lacks_other_nodes: bool,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because

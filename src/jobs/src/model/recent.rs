@@ -8,7 +8,7 @@ use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
 use crate::collections::boxed_default::Nothing;
-use crate::id::{ExecutionId, JobName, LogIndex, NodeName};
+use crate::id::{ExecutionId, JobName, NodeName};
 use crate::time::Wall;
 
 /// How long an acknowledgement holds.
@@ -44,10 +44,6 @@ pub struct Recent {
     #[doc(hidden)]
     #[serde(default, rename = "skipped_for@2")]
     pub skipped_for: Option<Wall>,
-    /// The entry that has last deleted its history while the job stayed.
-    #[doc(hidden)]
-    #[serde(default, rename = "cleared_by@2")]
-    pub cleared_by: Option<LogIndex>,
 }
 
 /// Runs that were skipped in a row because an earlier run is still active.
@@ -73,7 +69,6 @@ impl Nothing for Recent {
         failed_in_row: 0,
         skips: None,
         skipped_for: None,
-        cleared_by: None,
     };
 }
 

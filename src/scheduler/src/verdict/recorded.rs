@@ -221,7 +221,9 @@ impl Accounts {
         let mut results = RunResults::new(first, is_regular);
         let is_single = first.course.workflow.is_some() || first.mark().is_some();
         results.is_incomplete = !is_single
-            && (first.id != first.group || Some(first.claimed_at) < self.scan.complete_from);
+            && (first.id != first.group
+                || Some(first.claimed_at) < self.scan.complete_from
+                || records.iter().any(|it| it.course.lacks_other_nodes));
         // The history has deleted the attempts before it, and those of other nodes with them.
         results.has_run = first.is_retry();
         let mut delays = BTreeMap::new();

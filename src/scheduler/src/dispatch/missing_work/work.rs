@@ -224,7 +224,7 @@ impl Work {
 
     fn add_nodes(&mut self, state: &State, job: &Job, time: &TimeRecords, terms: &Terms) {
         let (mut missing, keeps) = (time.account.missing(), time.account.has_work_to_keep());
-        if lacks_first_node(job, time, &missing) || may_lack_nodes(job, time) {
+        if lacks_first_node(job, time, &missing) || lacks_nodes(time) {
             missing = vec![Missing { node: None, is_lost: true }];
         }
         let is_selected = |it: &Missing| {
@@ -308,13 +308,11 @@ impl Work {
     }
 }
 
-/// Returns whether `job clear-history` may have deleted the results of some nodes of the last run,
-/// while that went on with others.
-fn may_lack_nodes(job: &Job, time: &TimeRecords) -> bool {
+/// Returns whether `job clear-history` has deleted the results of some nodes of the last run, while
+/// that went on with others.
+fn lacks_nodes(time: &TimeRecords) -> bool {
     let last = time.account.last_run();
-    let mut placed = time.records.iter().filter(|it| Some(it.group) == last && it.node.is_some());
-    node_count(&job.spec.tags) != Some(1)
-        && placed.any(|it| Some(it.group.claim) < job.recent.cleared_by)
+    time.records.iter().any(|it| Some(it.group) == last && it.course.lacks_other_nodes)
 }
 
 /// Returns whether the `missing` work may be that of other nodes: the history has deleted the

@@ -225,7 +225,7 @@ impl State {
         (job.success_count, job.error_count) = (0, 0);
         (job.last_success, job.last_error) = (None, None);
         if self.level >= Level::CLEARED_HISTORIES {
-            job.recent.edit(|recent| recent.cleared_by = Some(turn.index));
+            self.runs.note_deleted_results(&job);
         }
         let job = Arc::new(job);
         self.store_job(turn, Arc::clone(&job));

@@ -267,6 +267,23 @@ impl Runs {
         self.edit_lost_of(job, run.id, |lost| lost.course.ended_run = Some(Box::new(run)));
     }
 
+    /// Notes on the open executions of a job if its history loses the results of other nodes of
+    /// their runs. The record of a workflow has the results of its steps itself.
+    pub(crate) fn note_deleted_results(&mut self, job: &Job) {
+        let Self { open, open_by_job, groups, .. } = self;
+        let lacks_results = |it: &Execution| {
+            it.job_created == job.created
+                && it.course.step.is_none()
+                && it.course.workflow.is_none()
+                && groups.get(&it.group).is_some_and(|run| run.succeeded > 0 || run.failed > 0)
+        };
+        for id in open_by_job.of(&job.spec.name) {
+            if open.get(&id).is_some_and(|it| lacks_results(it)) {
+                Arc::make_mut(&mut open[&id]).course.lacks_other_nodes = true;
+            }
+        }
+    }
+
     /// Notes a late start on all lost executions of its run, since any of them may end last.
     pub(crate) fn note_late_start(&mut self, execution: &Execution) {
         self.edit_lost_of(&execution.job, execution.group, |lost| {

@@ -183,6 +183,34 @@ fn rerun_needs_consent_if_the_result_of_a_node_was_deleted_during_the_run() {
 }
 
 #[test]
+fn success_of_one_node_does_not_hide_a_failure_that_was_deleted_during_the_run() {
+    for failed in [0, 1] {
+        let mut cluster = night(&[json!({ "schedule": "0 13 * * *", "tags": { "dc": "1:2" } })]);
+        let nodes = cluster.busy_nodes();
+        cluster.end_on(&nodes[failed], Outcome::Failed);
+        cluster.apply(Command::ForgetRuns { name: job_name("job") });
+        cluster.succeed("job");
+        assert_eq!(cluster.reported("job"), crate::verdict::Verdict::Unknown, "{failed}");
+    }
+}
+
+#[test]
+fn deleted_results_need_consent_whatever_number_of_nodes_the_job_has_now() {
+    for ended in [0, 1, 2] {
+        let job = |dc| json!({ "schedule": "0 13 * * *", "tags": { "dc": dc } });
+        let mut cluster = night(&[job("1:2")]);
+        if let Some(node) = cluster.busy_nodes().get(ended) {
+            cluster.end_on(node, Outcome::Failed);
+        }
+        cluster.apply(Command::ForgetRuns { name: job_name("job") });
+        cluster.finish(|_| Outcome::Failed);
+        assert_eq!(cluster.missing(|_| ()).total, usize::from(ended == 2), "{ended}");
+        cluster.put(job("1:1"));
+        assert_eq!(cluster.missing(|_| ()).total, usize::from(ended == 2), "{ended}");
+    }
+}
+
+#[test]
 fn second_rerun_continues_the_first_if_that_has_succeeded_on_a_new_node() {
     let mut cluster = night(&[json!({ "schedule": "0 13 * * *", "tags": { "dc": "1:2" } })]);
     let nodes = cluster.busy_nodes();
