@@ -142,24 +142,29 @@ impl<'a> JobView<'a> {
     /// Returns the job with what other parts of the state know about it: its children and its
     /// pauses.
     pub fn within(job: &'a Job, state: &'a State) -> Self {
+        Self::at(job, state, job.cursor)
+    }
+
+    /// As [`Self::within`], and the next time of a paused job is after `now`.
+    pub fn at(job: &'a Job, state: &'a State, now: Wall) -> Self {
         let children: Vec<&str> = state.children_of(&job.spec.name).map(JobName::as_str).collect();
         Self {
             dependent_jobs: Some(children).filter(|names| !names.is_empty()),
-            next: Self::next_of(job, state),
+            next: Self::next_of(job, state, now),
             paused: state.pauses().of(&job.spec).is_some(),
             ..Self::from(job)
         }
     }
 
-    /// Returns the next scheduled time of a job, as users see it. The stored one can be outdated
-    /// after a restore, or after a change of the time zone or a calendar.
-    pub fn next_of(job: &Job, state: &State) -> Option<Wall> {
+    /// Returns the next scheduled time of a job, as users see it. The stored one is outdated
+    /// during a pause, and for a while after a change of the time zone or a calendar.
+    pub fn next_of(job: &Job, state: &State, now: Wall) -> Option<Wall> {
         let retimed = state.retimed(job);
         let job = retimed.as_ref().unwrap_or(job);
-        // During a pause, the leader does not calculate a next time that the job has asked for.
+        let after = now.max(job.cursor);
         match job.next {
-            Some(next) if next <= job.cursor && state.pauses().of(&job.spec).is_some() => {
-                Schedules::default().next_after(state, job, job.cursor)
+            Some(next) if next <= after && state.pauses().of(&job.spec).is_some() => {
+                Schedules::default().next_after(state, job, after)
             }
             next => next,
         }

@@ -188,7 +188,7 @@ impl Row {
                 (run_link(&spec.name, run.id), Moment(run.started_at.unwrap_or(run.due)))
             }),
             took: took.map(|took| took.to_string()).unwrap_or_default(),
-            next: JobView::next_of(job, &look.view.state).map(Moment),
+            next: JobView::next_of(job, &look.view.state, look.now).map(Moment),
             state_label: look.state_label(job),
             owner: spec.owner.to_string(),
             labels: spec.metadata.iter().take(LABELS_MAX).map(label).collect(),
@@ -254,7 +254,7 @@ fn counts(state: &State) -> [u64; STATES.len()] {
 async fn names(asked: &ApiCall, look: Look, mut wanted: Wanted) -> Result<Response, ApiError> {
     wanted.narrow(filters(&asked.params, &look)?, 0, SELECTED_MAX);
     let (names, total) = aside(move || {
-        let (jobs, total) = wanted.pick(&look.view.state);
+        let (jobs, total) = wanted.pick(&look.view.state, look.now);
         (jobs.iter().map(|job| job.spec.name.to_string()).collect::<Vec<_>>(), total)
     })
     .await;
@@ -277,7 +277,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     wanted.narrow(filters(params, &look)?, start, PAGE);
     let (view, is_whole) = (Arc::clone(&look.view), !params.flag("rows"));
     let (jobs, total, counts) = aside(move || {
-        let (jobs, total) = wanted.pick(&view.state);
+        let (jobs, total) = wanted.pick(&view.state, asked.begun);
         let jobs: Vec<Arc<Job>> = jobs.into_iter().cloned().collect();
         (jobs, total, is_whole.then(|| counts(&view.state)))
     })

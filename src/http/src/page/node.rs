@@ -96,7 +96,7 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
         // One step that needs this node makes the whole job depend on it.
         match here.map(|spec| others.iter().any(|other| other.suits(spec))).min() {
             Some(true) => shared += 1,
-            Some(false) => only.push((JobView::next_of(job, state), job)),
+            Some(false) => only.push((JobView::next_of(job, state, look.now), job)),
             None => {}
         }
     }

@@ -247,9 +247,9 @@ fn without_rows(state: &State, job: &Job, at: Wall, now: Wall) -> (bool, String)
     if schedule.is_manual() {
         return (false, "it has no schedule: it runs only manually".to_owned());
     }
-    let named = schedule.next_after(at - TICK, job.anchor);
-    if named != Some(at) {
-        let next = named
+    if schedule.next_after(at - TICK, job.anchor) != Some(at) {
+        let next = timing::first_after(state, spec, at, job.anchor)
+            .unwrap_or_default()
             .map_or("it is never due again".to_owned(), |next| format!("it is due next at {next}"));
         return (false, format!("its schedule does not include this time: {next}"));
     }

@@ -50,6 +50,7 @@ pub(crate) async fn list(mut asked: ApiCall) -> Result<Response, ApiError> {
 }
 
 fn answer(asked: &ApiCall, wanted: &Wanted, state: &State) -> Response {
+    let now = asked.begun;
     let (jobs, total, next) = match &wanted.cursor {
         Some(cursor) => {
             let (jobs, has_more) = wanted.follow(state, cursor);
@@ -58,7 +59,7 @@ fn answer(asked: &ApiCall, wanted: &Wanted, state: &State) -> Response {
             (jobs, None, next.and_then(|name| HeaderValue::from_str(&name).ok()))
         }
         None => {
-            let (jobs, total) = wanted.pick(state);
+            let (jobs, total) = wanted.pick(state, now);
             (jobs, Some(total), None)
         }
     };
@@ -67,11 +68,11 @@ fn answer(asked: &ApiCall, wanted: &Wanted, state: &State) -> Response {
             let jobs: Vec<Arc<Job>> = jobs.into_iter().cloned().collect();
             // The headers are taken from the answer with an empty list.
             let mut answer = asked.answer_read(&());
-            *answer.body_mut() = in_pieces(state.clone(), jobs);
+            *answer.body_mut() = in_pieces(state.clone(), jobs, now);
             answer.headers_mut().remove(header::CONTENT_LENGTH);
             answer
         }
-        false => asked.answer_read(&Shown { jobs: &jobs, state }),
+        false => asked.answer_read(&Shown { jobs: &jobs, state, now }),
     };
     answer.headers_mut().extend(next.map(|name| (X_NEXT, name)));
     match total {
@@ -84,16 +85,17 @@ fn answer(asked: &ApiCall, wanted: &Wanted, state: &State) -> Response {
 struct Shown<'a> {
     jobs: &'a [&'a Arc<Job>],
     state: &'a State,
+    now: Wall,
 }
 
 impl Serialize for Shown<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(self.jobs.iter().map(|job| JobView::within(job, self.state)))
+        to.collect_seq(self.jobs.iter().map(|job| JobView::at(job, self.state, self.now)))
     }
 }
 
 /// Returns the list as JSON, one job on each line. It is serialized as fast as the client reads it.
-fn in_pieces(state: State, jobs: Vec<Arc<Job>>) -> Body {
+fn in_pieces(state: State, jobs: Vec<Arc<Job>>, now: Wall) -> Body {
     let starts = stream::iter((0..jobs.len()).step_by(PIECE));
     let all = Arc::new((state, jobs));
     let pieces = starts.map(move |start| {
@@ -102,7 +104,7 @@ fn in_pieces(state: State, jobs: Vec<Arc<Job>>) -> Body {
             let ((state, jobs), mut piece) = (&*all, Vec::new());
             for (at, job) in jobs.iter().enumerate().skip(start).take(PIECE) {
                 piece.extend(if at == 0 { b"[\n" } else { b",\n" });
-                let view = JobView::within(job, state);
+                let view = JobView::at(job, state, now);
                 serde_json::to_writer(&mut piece, &view).expect("views have text keys");
             }
             Bytes::from(piece)
@@ -254,7 +256,7 @@ impl Wanted {
     }
 
     /// Returns the page, and the number of all jobs that match the filters.
-    pub(crate) fn pick<'a>(&self, state: &'a State) -> (Vec<&'a Arc<Job>>, usize) {
+    pub(crate) fn pick<'a>(&self, state: &'a State, now: Wall) -> (Vec<&'a Arc<Job>>, usize) {
         let jobs = state.jobs();
         if self.is_plain() {
             let (total, page) = (state.job_count(), self.page.range(state.job_count()));
@@ -271,8 +273,9 @@ impl Wanted {
             return (jobs[page].to_vec(), total);
         }
         // A next time can need a calculation, so each job gets it once.
-        let next =
-            |job: &Job| matches!(self.sort, Sort::Next).then(|| JobView::next_of(job, state))?;
+        let next = |job: &Job| {
+            matches!(self.sort, Sort::Next).then(|| JobView::next_of(job, state, now))?
+        };
         let mut jobs: Vec<Sorted<'_>> = jobs.into_iter().map(|job| (job, next(job))).collect();
         let compare = |a: &Sorted<'_>, b: &Sorted<'_>| {
             let ordering = self.sort.compare(a, b).then_with(|| a.0.spec.name.cmp(&b.0.spec.name));

@@ -12,6 +12,7 @@ use cronclave_schedule::id::JobName;
 use cronclave_schedule::{Schedule, Upcoming, Zone};
 use cronclave_scheduler::planning::{explain, forecast};
 use cronclave_scheduler::view::ExecutionView;
+use cronclave_scheduler::view::JobView;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -91,7 +92,7 @@ pub(crate) async fn explain(
     let now = asked.begun;
     let job = find(&view.state, &name)?;
     let waits = job.late.spans.last().map(|span| span.last);
-    let at = at.or(waits).or(job.next).unwrap_or(now);
+    let at = at.or(waits).or_else(|| JobView::next_of(job, &view.state, now)).unwrap_or(now);
     let mut explained = explain::explain(&view.state, job, &page.rows, at, now);
     crate::api::runs::waits::add_reasons(&view.state, &mut explained.rows, now);
     let next = explain::next_after(&view.state, job, now.max(at));

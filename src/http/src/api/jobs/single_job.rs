@@ -93,7 +93,7 @@ pub(crate) async fn one(
     let view = asked.view(ApiCall::deadline()).await?;
     DKRON.time("get_job", begun.elapsed());
     let job = find(&view.state, &name)?;
-    Ok(asked.answer_read(&JobView::within(job, &view.state)))
+    Ok(asked.answer_read(&JobView::at(job, &view.state, asked.begun)))
 }
 
 /// `DELETE /v1/jobs/:job`: deletes a job and returns it.
@@ -137,7 +137,15 @@ pub(crate) async fn toggle(
     let until = ApiCall::deadline();
     let applied = asked.write(until, Write::ToggleJob(name.clone())).await?;
     let Applied::Toggled(job) = applied else { return Err(refused(&name, &applied)) };
-    Ok(asked.answer(StatusCode::OK, &JobView::from(&*job)))
+    Ok(asked.answer(StatusCode::OK, &after_write(&asked, &job).await))
+}
+
+/// Returns a job that a call has changed, with its pause. The job is saved, so this cannot fail.
+pub(crate) async fn after_write<'a>(asked: &ApiCall, job: &'a Job) -> JobView<'a> {
+    let (state, mut view) = (asked.api.local_state().await, JobView::from(job));
+    view.next = JobView::next_of(job, &state, asked.begun);
+    view.paused = state.pauses().of(&job.spec).is_some();
+    view
 }
 
 /// The answer to a repeated deletion, when the job is no longer known.
@@ -269,7 +277,11 @@ pub(crate) async fn put(
         {
             warnings.extend(view.state.too_many_first_jobs(&spec));
         }
-        JobView::from(&**job)
+        // Saves are frequent, so only a next time that looks outdated is worth a read.
+        match job.next.is_some_and(|next| next <= asked.begun) {
+            true => after_write(&asked, job).await,
+            false => JobView::from(&**job),
+        }
     } else if applied == Applied::Repeated {
         warnings.push("the job was saved, and another call has changed or deleted it since".into());
         JobView::of_spec(&spec)

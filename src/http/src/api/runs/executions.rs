@@ -15,13 +15,14 @@ use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::{Applied, Reject};
-use cronclave_scheduler::view::{ExecutionView, JobView};
+use cronclave_scheduler::view::ExecutionView;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{survivors, waits};
 use crate::api::cluster::nodes;
 use crate::api::jobs::job_in_path::named;
+use crate::api::jobs::single_job::after_write;
 use crate::computing::compute;
 use crate::error::{ApiError, refused, rejected};
 use crate::query::{self, Params, invalid};
@@ -90,10 +91,10 @@ pub(crate) async fn forget(
         && let Ok(view) = asked.view(until).await
         && let Some(job) = view.state.job(&name)
     {
-        return Ok(asked.answer(StatusCode::OK, &JobView::from(&**job)));
+        return Ok(asked.answer(StatusCode::OK, &after_write(&asked, job).await));
     }
     let Applied::Put { job, .. } = applied else { return Err(refused(&name, &applied)) };
-    Ok(asked.answer(StatusCode::OK, &JobView::from(&*job)))
+    Ok(asked.answer(StatusCode::OK, &after_write(&asked, &job).await))
 }
 
 /// `POST /v1/jobs/:job/executions/:execution/cancel`: stops an execution, or keeps it from

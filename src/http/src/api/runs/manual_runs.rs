@@ -72,7 +72,7 @@ pub(crate) async fn run(
     let mut listener = asked.api.config.feed.listen(None);
     let (view, rows, warning) = plan_and_claim(&asked, &name, &given).await?;
     let (job, until) =
-        (JobView::within(find(&view.state, &name)?, &view.state), ApiCall::deadline());
+        (JobView::at(find(&view.state, &name)?, &view.state, asked.begun), ApiCall::deadline());
     let is_known = rows.is_some_and(|rows| rows.fate == Fate::Known);
     if let Some(Rows { first, .. }) = rows.filter(|_| !is_known) {
         let parent = asked.parent.clone();
