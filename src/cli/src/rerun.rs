@@ -63,6 +63,9 @@ pub(crate) struct RerunArgs {
     /// Also run what was cancelled, or skipped by a pause or a policy
     #[arg(long)]
     skipped: bool,
+    /// Also run the times that the misfire policy has dropped, but nothing else of --skipped
+    #[arg(long)]
+    dropped: bool,
     /// Maximum number of runs at the same time
     #[arg(long, value_name = "COUNT", default_value_t = 10)]
     at_once: u32,
@@ -139,6 +142,10 @@ fn start(args: &RerunArgs, client: &ClusterClient) -> Result<(), ExitError> {
         "since": args.since, "until": args.until, "jobs": args.job, "labels": args.label,
         "team": args.team, "nodes": args.node, "skipped": args.skipped, "at_once": args.at_once,
     }));
+    // Older servers refuse a field that they do not know.
+    if args.dropped {
+        body["dropped"] = true.into();
+    }
     let send = |body: &Value| {
         Ok::<_, ExitError>(
             client.call(&Method::POST, &PATH, &[], Some(body), TIMEOUT)?.good()?.body,

@@ -51,6 +51,7 @@ impl Client<'_> {
         it.team = self.team.map(|team| format!("t{team}"));
         (it.includes_lost, it.includes_skipped, it.at_once) =
             (self.happens(30) && !self.is_careful(), self.happens(30), self.number(1..=3));
+        it.includes_dropped = it.at_once == 3;
         let is_all = it.jobs.is_empty() && it.nodes.is_empty() && it.team.is_none();
         self.begin_plan(it, if is_all { Goal::All(since) } else { Goal::Selected })
     }

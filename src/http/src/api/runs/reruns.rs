@@ -64,6 +64,9 @@ pub(crate) struct RerunBody {
     /// Also runs that were cancelled, or skipped by a pause or a policy.
     #[serde(default)]
     pub(crate) skipped: bool,
+    /// Also the times that the misfire policy has dropped. `skipped` includes them.
+    #[serde(default)]
+    pub(crate) dropped: bool,
     /// Maximum number of runs at the same time. By default 10.
     pub(crate) at_once: Option<u32>,
     /// The `digest` of a plan. The call is rejected if the plan is another one now.
@@ -218,6 +221,7 @@ impl RerunBody {
         it.nodes = self.nodes.iter().map(node).collect::<Result<_, _>>()?;
         (it.jobs, it.labels, it.team) = (self.jobs.clone(), self.labels.clone(), self.team.clone());
         (it.includes_lost, it.includes_skipped) = (self.lost, self.skipped);
+        it.includes_dropped = self.dropped;
         it.allows_repeats = self.allow_repeats;
         Ok(it)
     }

@@ -150,7 +150,9 @@ impl Draft<'_> {
 
     /// Plans a time that no parent has prevented.
     fn by_itself(&self, work: &mut Entry<'_>) -> Option<PlannedRun> {
-        if is_intended(work.time) && !self.times.selection.includes_skipped {
+        let asked = &self.times.selection;
+        let is_asked = asked.includes_skipped || (asked.includes_dropped && is_dropped(work.time));
+        if is_intended(work.time) && !is_asked {
             return work.leave_out(LeftOut::Skipped);
         }
         let (mut run, time) = (work.run()?, work.time.account.time);
@@ -278,9 +280,12 @@ impl Draft<'_> {
 
 /// Returns whether a rule or a person has decided that a time does not run.
 fn is_intended(time: &ScheduledTime) -> bool {
-    let verdict = time.account.verdict();
-    matches!(verdict, Verdict::Skipped | Verdict::Cancelled)
-        || (verdict == Verdict::Missed && cause_of(time) == Some(ReasonKind::Superseded))
+    matches!(time.account.verdict(), Verdict::Skipped | Verdict::Cancelled) || is_dropped(time)
+}
+
+/// Returns whether the misfire policy has dropped a time in favour of later ones.
+fn is_dropped(time: &ScheduledTime) -> bool {
+    time.account.verdict() == Verdict::Missed && cause_of(time) == Some(ReasonKind::Superseded)
 }
 
 /// Returns why the regular run of a time did not start.

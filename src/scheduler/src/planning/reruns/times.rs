@@ -44,6 +44,8 @@ pub struct Selection {
     pub allows_repeats: bool,
     /// Whether work runs that a rule or a person has prevented.
     pub includes_skipped: bool,
+    /// Whether the part of that work runs that the misfire policy has dropped.
+    pub includes_dropped: bool,
     /// The most runs at the same time.
     pub at_once: u32,
     /// Whether unknown times are read one by one.

@@ -1,16 +1,17 @@
 //! What a user can do about the problem of a job: [`JobProblem::remedy`].
 
 use crate::state::alerts::run_problems::{JobProblem, Kind, stopped_by};
-use crate::state::reasons::ReasonKind;
+use crate::verdict::recent::ACCOUNTS_KEPT;
 
 impl JobProblem {
     /// Returns what to do about the problem.
     pub fn remedy(&self) -> String {
         let job = &self.job;
         if let (Some(_), Some(since)) = (self.recovered_at, self.arrears.since) {
-            // A rerun leaves out the times that the misfire policy has dropped.
-            let is_dropped = ReasonKind::of(&self.reason) == Some(ReasonKind::Superseded);
-            let flag = if is_dropped { " --skipped" } else { "" };
+            // The problem has only the last reason, so any of its times may have been dropped.
+            let flag = if self.kind == Kind::Missed { " --dropped" } else { "" };
+            // It lists only the last times, and the others can be as old as accounts get.
+            let since = if self.arrears.has_more { since - ACCOUNTS_KEPT } else { since };
             return format!(
                 "run what is missing: cronclave rerun --job {job} --since {since}{flag}"
             );

@@ -519,13 +519,27 @@ fn advised_rerun_includes_the_times_that_the_misfire_policy_has_dropped() {
     cluster.succeed("job");
     cluster.pass(HOUR * 73);
     cluster.succeed("job");
+    // The time that a user has cancelled is not missing.
+    cluster.pass(HOUR * 24);
+    cluster.finish(|_| Outcome::Cancelled);
     let advice = cluster.bench.state.problems_of(&job_name("job"))[0].remedy();
-    assert!(advice.contains("cronclave rerun"), "{advice}");
-    let plan = match advice.ends_with(" --skipped") {
-        true => cluster.missing(|it| it.includes_skipped = true),
-        false => cluster.missing(|_| ()),
-    };
-    assert_eq!(plan.runs.len(), 2, "{advice}");
+    assert!(advice.contains("cronclave rerun") && advice.ends_with(" --dropped"), "{advice}");
+    assert_eq!(cluster.missing(|_| ()).runs.len(), 0);
+    assert_eq!(cluster.missing(|it| it.includes_dropped = true).runs.len(), 2);
+    assert_eq!(cluster.missing(|it| it.includes_skipped = true).runs.len(), 3);
+}
+
+#[test]
+fn advised_rerun_includes_more_failures_than_the_problem_lists() {
+    let mut cluster = night(&[json!({ "schedule": "0 * * * *" })]);
+    for _ in 0..14 {
+        cluster.fail("job");
+        cluster.pass(HOUR);
+    }
+    cluster.succeed("job");
+    let advice = cluster.bench.state.problems_of(&job_name("job"))[0].remedy();
+    let since = advice.split_once("--since ").map(|it| time(it.1));
+    assert!(since.is_some_and(|it| it <= time("2026-12-24T13:00:00Z")), "{advice}");
 }
 
 #[test]
@@ -536,4 +550,7 @@ fn paused_job_shows_its_next_time_after_its_times_have_changed() {
     cluster.apply(Command::Settings { timezone: "America/New_York".to_owned() });
     let next = crate::view::JobView::within(&cluster.job(), &cluster.bench.state).next;
     assert_eq!(next, Some(time("2026-12-24T18:00:00Z")));
+    let later = time("2026-12-26T12:00:00Z");
+    let next = crate::view::JobView::next_of(&cluster.job(), &cluster.bench.state, later);
+    assert_eq!(next, Some(time("2026-12-26T18:00:00Z")));
 }
