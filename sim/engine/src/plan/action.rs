@@ -24,7 +24,7 @@ words! {
         All = "keep=all",
         /// Of each sector nothing, all, or its beginning, at random.
         Torn = "keep=torn",
-        /// The first half of each sector that is not synced. It tears a record that is being written.
+        /// The first half of each unsynced sector. It tears a record that is being written.
         Half = "keep=half",
     }
 }

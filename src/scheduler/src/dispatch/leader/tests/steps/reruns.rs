@@ -521,7 +521,7 @@ fn advised_rerun_includes_the_times_that_the_misfire_policy_has_dropped() {
     cluster.succeed("job");
     // The time that a user has cancelled is not missing.
     cluster.pass(HOUR * 24);
-    cluster.finish(|_| Outcome::Cancelled);
+    cluster.cancel(cluster.order("job").0.execution);
     let advice = cluster.bench.state.problems_of(&job_name("job"))[0].remedy();
     assert!(advice.contains("cronclave rerun") && advice.ends_with(" --dropped"), "{advice}");
     assert_eq!(cluster.missing(|_| ()).runs.len(), 0);
@@ -531,7 +531,7 @@ fn advised_rerun_includes_the_times_that_the_misfire_policy_has_dropped() {
 
 #[test]
 fn advised_rerun_includes_more_failures_than_the_problem_lists() {
-    let mut cluster = night(&[json!({ "schedule": "0 * * * *" })]);
+    let mut cluster = night(&[json!({ "schedule": "0 * * * *", "tags": { "dc": "1:1" } })]);
     for _ in 0..14 {
         cluster.fail("job");
         cluster.pass(HOUR);
