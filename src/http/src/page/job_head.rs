@@ -87,7 +87,7 @@ impl Head {
             parents: spec.rules().parents.iter().map(linked).collect(),
             children: state.children_of(name).map(linked).collect(),
             form: RunForm::new(spec, &timing::time_zone_of(state, spec), &next),
-            next,
+            next: if spec.disabled { Vec::new() } else { next },
             settings: settings(&spec.executor_config),
         };
         (frame, head)

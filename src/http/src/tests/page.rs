@@ -98,6 +98,15 @@ async fn what_is_not_there_is_said_as_a_page_and_without_a_leader_there_is_still
 }
 
 #[tokio::test]
+async fn disabled_job_has_no_next_run() {
+    let bench = Bench::start().await;
+    for disabled in [false, true] {
+        bench.put("a", json!({ "schedule": "0 0 2 * * *", "disabled": disabled })).await;
+        assert_eq!(bench.get("/jobs/a").await.text.contains("No further runs"), disabled);
+    }
+}
+
+#[tokio::test]
 async fn wrong_parameters_are_named() {
     let bench = Bench::start().await;
     for (path, text) in [
