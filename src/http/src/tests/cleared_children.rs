@@ -1,4 +1,4 @@
-//! Tests of reruns after the history of a child job was deleted.
+//! Tests of runs and reruns after the history of a job or of its child was deleted.
 
 use super::team_moves::{begin_workflow, save_step};
 use super::*;
@@ -35,5 +35,21 @@ async fn rerun_needs_consent_if_a_child_was_deleted_and_has_come_back() {
         let path = format!("/v1/jobs/web-a/runs/{run}/repeat?dry_run");
         bench.post(&path, "{}").await.assert_error(409, "conflict", why);
         bench.change(Method::POST, &path, json!({ "allow_repeats": true })).await;
+    }
+}
+
+#[tokio::test]
+async fn run_is_not_shown_as_a_success_if_results_of_its_other_nodes_were_deleted() {
+    use crate::api::runs::{run_records::Run, run_view::RunView};
+    let bench = Bench::start().await;
+    bench.put("a", json!({})).await;
+    let id = bench.started("a").await;
+    let mut record = Arc::clone(bench.fake.lock().jobs.open_execution(id).unwrap());
+    for (is_cleared, expected) in [(false, "succeeded"), (true, "lost")] {
+        let left = Arc::make_mut(&mut record);
+        (left.outcome, left.course.lacks_other_nodes) = (Outcome::Succeeded, is_cleared);
+        let run = Run { record: Arc::clone(&record), others: Vec::new() };
+        let zone = cronclave_schedule::Zone::UTC;
+        assert_eq!(json!(RunView::new(&run, &zone))["outcome"], expected);
     }
 }

@@ -142,6 +142,9 @@ struct ApprovalView<'a> {
     expires_at: Option<String>,
 }
 
+/// Why a run has no known result, although all executions that are left have succeeded.
+const CLEARED: &str = "the results of its other nodes were deleted with the history of the job";
+
 impl<'a> RunView<'a> {
     /// Returns the view of a run of a job with this time zone.
     pub(crate) fn new(run: &'a Run, zone: &Zone) -> Self {
@@ -177,6 +180,11 @@ impl<'a> RunView<'a> {
             | Outcome::Lost
             | Outcome::Cancelled => decisive.outcome,
         };
+        let (outcome, reason) = match outcome == Outcome::Succeeded {
+            true if own.iter().any(|it| it.course.lacks_other_nodes) => (Outcome::Lost, CLEARED),
+            true => (outcome, ""),
+            false => (outcome, decisive.reason.as_str()),
+        };
         let finished_at = own.iter().filter_map(|execution| execution.finished_at).max();
         let workflow = execution.course.workflow.as_deref();
         Self {
@@ -187,7 +195,7 @@ impl<'a> RunView<'a> {
             due: execution.due.to_string(),
             trigger: execution.trigger.as_str(),
             outcome: outcome.as_str(),
-            reason: if outcome == Outcome::Succeeded { "" } else { &decisive.reason },
+            reason,
             cancelled: own.iter().any(|execution| execution.course.cancelled.is_some()),
             started_at: text(started_at),
             finished_at: text(finished_at.filter(|_| !outcome.is_open())),
