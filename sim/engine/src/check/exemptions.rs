@@ -151,6 +151,9 @@ exemptions! {
          stays active until its lease has expired.",
     SurvivorAwaited in "reference/runs":
         "If it has a lease, it stays active even when its node no longer answers.",
+    SurvivorForgotten in "reference/runs":
+        "A node that comes back with an empty or older disk cannot tell whether the process has \
+         ended, so you have to give such an execution up.",
     SurvivorUnknown in "reference/runs":
         "A node that is cut off cannot report such a process, so its execution becomes `lost` as \
          usual, and another run can start beside it.",

@@ -9,6 +9,7 @@ use cronclave_scheduler::planning::reruns::result::RerunPlan;
 
 use super::Checkers;
 use crate::check::OldWork;
+use crate::check::cluster::survivors::is_awaited_survivor;
 use crate::check::exemptions::Exemption;
 use crate::check::runs::duties::{Duty, InService, duties};
 
@@ -46,11 +47,7 @@ impl Checkers {
             !matches!(duty, Duty::Record(id)
                 if has_lease(*id) && Exemption::LeaseForgotten.allows(self.setup.may_set_back))
         });
-        let is_awaited = |id| {
-            self.model.actual.after.live_execution(id).is_some_and(|it| {
-                has_lease(id) && it.course.survivor.as_ref().is_some_and(|it| it.given_up.is_none())
-            })
-        };
+        let is_awaited = |id| is_awaited_survivor(&self.model.actual.after, id);
         duties.retain(|duty| {
             !matches!(duty, Duty::GiveUp(id) if Exemption::SurvivorAwaited.allows(is_awaited(*id)))
         });

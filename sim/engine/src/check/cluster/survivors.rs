@@ -42,6 +42,14 @@ pub(crate) fn check_given_up(view: &View<'_>, sink: &mut Sink, execution: Execut
     }
 }
 
+/// Returns whether an execution has a lease and a named survivor that no client has given up.
+pub(crate) fn is_awaited_survivor(state: &State, id: ExecutionId) -> bool {
+    state.live_execution(id).is_some_and(|it| {
+        let survivor = it.course.survivor.as_ref();
+        it.course.lease.is_some() && survivor.is_some_and(|it| it.given_up.is_none())
+    })
+}
+
 /// Returns whether a node is stopping, and nothing but survivors can hold that up.
 fn stops_beside_survivors(view: &View<'_>, host: usize) -> bool {
     let machine = view.machine(host);

@@ -10,6 +10,7 @@ use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::time::{Mono, Wall};
 
 use super::ledger::{End, Ledger, Plan};
+use crate::check::cluster::survivors::is_awaited_survivor;
 use crate::check::exemptions::Exemption;
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::state::Model;
@@ -143,7 +144,12 @@ impl Ledger {
         let booted = expected.node.and_then(|node| availability.up_since(node));
         match self.ends.get(&id) {
             Some(end) => {
-                let is_late = is_old(end.at) && booted.is_some_and(is_old);
+                let is_wiped = |&(host, at): &(usize, Mono)| availability.was_wiped_since(host, at);
+                let is_forgotten = is_awaited_survivor(&model.actual.after, id)
+                    && self.starts.get(&id).is_some_and(is_wiped);
+                let is_late = is_old(end.at)
+                    && booted.is_some_and(is_old)
+                    && !Exemption::SurvivorForgotten.allows(is_forgotten);
                 let heard = if end.is_heard { "seen by its node" } else { "not seen by its node" };
                 is_late.then(|| format!("{id} ended at {}, {heard}", end.at))
             }

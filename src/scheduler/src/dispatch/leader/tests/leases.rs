@@ -328,6 +328,21 @@ fn a_survivor_keeps_its_place_until_it_is_given_up() {
 }
 
 #[test]
+fn a_survivor_that_an_older_disk_lacks_keeps_its_place_until_it_is_given_up() {
+    let mut world = World::new(&[leased()]);
+    world.run();
+    let execution = world.fail_to_cancel();
+    world.bench.agents.insert(NodeId(1), Agent::default());
+    world.bench.nodes[0].session = Some(SessionId(99));
+    world.after(100);
+    assert_eq!((world.survivors(), world.lost.len()), (vec!["process 7"], 0));
+
+    world.give_up(execution);
+    world.after(10);
+    assert_eq!(world.lost, ["by hand"]);
+}
+
+#[test]
 fn a_node_that_is_back_with_a_survivor_holds_up_new_runs() {
     let mut job = leased();
     job["retries"] = json!(0);
