@@ -51,9 +51,13 @@ fn check(cluster: &Cluster) -> Vec<String> {
         assert_eq!(BTreeSet::from_iter(&times).len(), times.len(), "{job}: {times:?}");
     }
     let status = run(cluster, 0, "status --json").expect("there is a leader");
-    let commands = status.split('`').filter_map(|it| it.strip_prefix("cronclave "));
+    // Other problems can be there for a moment, with commands of their own.
+    let status: Value = serde_json::from_str(&status).expect("it is JSON");
+    let mut problems = status["problems"].as_array().into_iter().flatten();
+    let problem = problems.find(|it| it["name"] == "times_unknown");
+    let remedy = problem.and_then(|it| it["remedy"].as_str()).unwrap_or_else(|| panic!("{status}"));
+    let commands = remedy.split('`').filter_map(|it| it.strip_prefix("cronclave "));
     let commands: Vec<_> = commands.map(str::to_owned).collect();
-    assert_has(&status, "times_unknown");
     assert!(unknown(cluster, &commands[0], "tick") >= 3);
     assert!(run(cluster, 0, "status --check").is_err());
     run(cluster, 0, &commands[2]).expect("it is acknowledged");

@@ -504,6 +504,8 @@ impl Roster {
                 .map_err(|e| malformed(&e))?;
         }
         self.joins.on_heard(from);
+        // The node at this address has left its other cluster, and is no stranger when it stops.
+        self.strangers.remove(&from);
         if self.cluster.or(self.leaning).is_none() && header.src.server && is_to_me {
             self.leaning = theirs;
         }

@@ -486,6 +486,10 @@ fn nodes_of_two_clusters_know_it_of_each_other_though_only_one_looks_for_the_oth
     world.run_for(10 * SEC);
     assert!(world.roster(0).is_alive(id(1)));
     assert_eq!(world.roster(0).strangers(), []);
+    world.stop(1);
+    world.run_for(60 * SEC);
+    assert!(!world.roster(0).is_alive(id(1)));
+    assert_eq!(world.roster(0).strangers(), [], "it has stopped as a node of this cluster");
 }
 
 /// An agent has a single `retry-join` name, and the server of that name is gone for good.

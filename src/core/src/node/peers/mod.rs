@@ -596,6 +596,7 @@ impl Peers {
             LinkEvent::Up(peer) => {
                 if let Some(entry) = self.links.peer(peer) {
                     let (name, addr) = (entry.hello.name.clone(), entry.hello.peer_addr.clone());
+                    self.end_wait_of(&name);
                     self.event(Event::MemberUp { name, addr });
                 }
                 self.effects.push_back(PeersEffect::Up(peer));

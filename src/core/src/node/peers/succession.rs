@@ -36,7 +36,7 @@ const WITHOUT_LEADER: Duration = Duration::from_secs(10);
 pub(super) const WAITS_FOR: Duration = Duration::from_secs(20);
 
 /// On a server: the agents of other clusters, with the time of their last attempt to connect.
-pub(super) type WaitingAgents = BTreeMap<NodeId, Mono>;
+pub(super) type WaitingAgents = BTreeMap<NodeId, (NodeName, Mono)>;
 
 impl Peers {
     /// Invites the agents among `events` whose cluster this one has replaced.
@@ -56,11 +56,17 @@ impl Peers {
                 }
                 continue;
             }
-            self.waiting_agents.insert(agent.id, self.now);
+            self.waiting_agents.insert(agent.id, (agent.name.clone(), self.now));
             if self.waiting_agents.len() > MEMBERS_MAX {
                 self.waiting_agents.pop_first();
             }
         }
+    }
+
+    /// Ends the wait of an agent that has joined, perhaps with a new id. Another server may have
+    /// invited it. A foreign agent of the same name counts again with its next attempt.
+    pub(super) fn end_wait_of(&mut self, name: &NodeName) {
+        self.waiting_agents.retain(|_, (waiting, _)| waiting != name);
     }
 
     fn invitation(&self, agent: &ForeignAgent, state: &State) -> Option<Invitation> {
@@ -83,7 +89,7 @@ impl Peers {
     /// Returns how many agents of other clusters keep connecting, and have not moved. Of those
     /// without a certificate, only the gossip arrives.
     pub(super) fn waiting_agent_count(&self, replica: &Replica) -> usize {
-        let refused = self.waiting_agents.values().filter(|at| self.now < **at + WAITS_FOR);
+        let refused = self.waiting_agents.values().filter(|(_, at)| self.now < *at + WAITS_FOR);
         let former = self.roster.strangers().into_iter().filter(|it| is_former_agent(it, replica));
         refused.count().max(former.count())
     }

@@ -227,3 +227,22 @@ fn agent_leaves_new_servers_alone_until_its_backup_is_restored() {
     meet(4, &mut new, &mut agent);
     assert!(matches!(agent.moved, Some(Output::Reincarnate { .. })) && waiting(&new) == 0);
 }
+
+#[test]
+fn refused_agent_is_no_problem_once_it_has_joined_without_an_invitation_of_this_server() {
+    let mut agent = OldCluster::start().lost_for(OUTAGE);
+    let mut new = Bench::boot(config(1));
+    new.restart();
+    new.lead();
+    let waiting = |new: &Bench| new.node.peers.observed(&new.node.replica, false).waiting_agents;
+    meet(3, &mut new, &mut agent);
+    for (session, name, left) in [(4, "a2", 1), (5, "a1", 0)] {
+        let (name, incarnation) = (NodeName::new(name).unwrap(), Incarnation(session));
+        let role = NodeRole::Agent;
+        let mut joined = Bench::boot(NodeConfig { name, role, incarnation, ..config(1) });
+        meet(session, &mut new, &mut joined);
+        assert_eq!(waiting(&new), left);
+    }
+    meet(6, &mut new, &mut agent);
+    assert_eq!(waiting(&new), 1, "another agent of that name still waits");
+}
