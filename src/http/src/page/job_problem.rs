@@ -116,16 +116,14 @@ impl Trouble {
 
     /// Returns one row for all problems of a group.
     pub(super) fn of_group(state: &State, group: &Group<'_>) -> Self {
-        let (example, members, nodes) = (group.example(), group.members(), group.nodes());
+        let (example, members) = (group.example(), group.members());
         let mut row = Self::new(state, example);
         if members.len() > 1 {
             let first = members.iter().take(NAMES_MAX);
             row.alike = first.map(|it| Self::new(state, it)).collect();
             (row.job_count, row.count, row.again) = (members.len(), 1, None);
             (row.since, row.arrears) = (Moment(group.period().0), group.arrears());
-            if nodes.len() > 1 {
-                row.node = Some(format!("{} nodes", nodes.len()));
-            }
+            row.node = group.place();
         }
         row
     }

@@ -123,6 +123,19 @@ impl<'a> Group<'a> {
         self.0.iter().filter_map(|it| it.problem.node.as_ref()).collect()
     }
 
+    /// Returns the node of all problems, or the number of their nodes. A workflow has no node.
+    pub(crate) fn place(&self) -> Option<String> {
+        let nodes = self.nodes();
+        let first = nodes.first().filter(|_| self.0.iter().all(|it| it.problem.node.is_some()))?;
+        Some(if nodes.len() == 1 { first.to_string() } else { format!("{} nodes", nodes.len()) })
+    }
+
+    /// Returns one rerun for the missing times of all its jobs, or else the remedy of the example.
+    pub(crate) fn remedy(&self) -> String {
+        let problems = Vec::from_iter(self.0.iter().map(|it| it.problem));
+        JobProblem::rerun_advice(&problems).unwrap_or_else(|| self.example().problem.remedy())
+    }
+
     /// Returns what has become of the scheduled times of all its jobs.
     pub(crate) fn arrears(&self) -> Arrears {
         self.0.iter().map(|it| it.problem.arrears).reduce(Arrears::and).unwrap_or_default()

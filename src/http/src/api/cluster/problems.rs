@@ -128,7 +128,8 @@ struct GroupView {
     nodes: Vec<String>,
     /// Whether the scheduled times of all its jobs are made up, in words.
     scheduled_times: Option<String>,
-    /// The problem of the first job. The others have the same kind and acknowledgement.
+    /// The problem of the first job. The others have the same kind and acknowledgement. If its
+    /// remedy is a rerun, that covers them too.
     example: JobProblemView,
 }
 
@@ -147,12 +148,12 @@ impl GroupView {
             Kind::Waiting => "wait for a node",
             Kind::NodeSilent => "got no answer while they ran",
         };
-        let text = match (count, nodes.first(), nodes.len()) {
-            (1, ..) => problem.text(),
-            (_, None, _) => format!("{count} jobs {what}"),
-            (_, Some(node), 1) => format!("{count} jobs {what} on {node}"),
-            (_, Some(_), nodes) => format!("{count} jobs {what} on {nodes} nodes"),
+        let text = match group.place() {
+            _ if count == 1 => problem.text(),
+            None => format!("{count} jobs {what}"),
+            Some(place) => format!("{count} jobs {what} on {place}"),
         };
+        let example = JobProblemView::new(state, group.example());
         Self {
             text,
             since: group.period().0.to_string(),
@@ -160,7 +161,7 @@ impl GroupView {
             jobs_total: count,
             nodes: nodes.iter().take(NAMES_MAX).map(ToString::to_string).collect(),
             scheduled_times: group.arrears().text(),
-            example: JobProblemView::new(state, group.example()),
+            example: JobProblemView { remedy: group.remedy(), ..example },
         }
     }
 }

@@ -56,6 +56,34 @@ fn errors_are_alike_apart_from_numbers_ids_and_job_names() {
     assert_eq!(rows(&problems, |_| None), [("a", 3), ("other", 1), ("z", 1)]);
 }
 
+fn group(problems: &[JobProblem]) -> Group<'_> {
+    Group(problems.iter().map(|problem| Member { problem, note: None, is_rare: false }).collect())
+}
+
+#[test]
+fn advised_rerun_covers_all_jobs_of_a_group_from_the_first_missing_time() {
+    let at = |secs| Wall::EPOCH + Duration::from_secs(secs);
+    for (count, jobs) in [(3, "--job a0,a1,a2 "), (21, "")] {
+        let mut problems = many("a", count, "n1", "no database");
+        assert_eq!(group(&problems).remedy(), "see its runs: cronclave job history a0");
+        for (it, since) in problems.iter_mut().zip([120, 60].into_iter().cycle()) {
+            (it.recovered_at, it.arrears.since) = (Some(at(180)), Some(at(since)));
+        }
+        let remedy = group(&problems).remedy();
+        assert!(remedy.ends_with(&format!("cronclave rerun {jobs}--since {}", at(60))), "{remedy}");
+    }
+}
+
+#[test]
+fn group_names_a_node_only_if_all_its_problems_have_one() {
+    let mut problems = many("a", 3, "n1", "no database");
+    assert_eq!(group(&problems).place().unwrap(), "n1");
+    problems.push(failed("b", "n2", "no database"));
+    assert_eq!(group(&problems).place().unwrap(), "2 nodes");
+    problems[3].node = None;
+    assert_eq!(group(&problems).place(), None);
+}
+
 #[test]
 fn another_error_code_is_another_error_but_another_time_or_size_is_not() {
     for (text, groups) in [
