@@ -103,6 +103,9 @@ async fn disabled_job_has_no_next_run() {
     for disabled in [false, true] {
         bench.put("a", json!({ "schedule": "0 0 2 * * *", "disabled": disabled })).await;
         assert_eq!(bench.get("/jobs/a").await.text.contains("No further runs"), disabled);
+        let explained = bench.get("/v1/jobs/a/explain?at=2089-12-24T12:00:00Z").await;
+        assert_eq!(explained.json()["next"].is_null(), disabled);
+        assert_eq!(explained.text.contains("due next"), !disabled, "{}", explained.text);
     }
 }
 

@@ -248,9 +248,11 @@ fn without_rows(state: &State, job: &Job, at: Wall, now: Wall) -> (bool, String)
         return (false, "it has no schedule: it runs only manually".to_owned());
     }
     if schedule.next_after(at - TICK, job.anchor) != Some(at) {
-        let next = timing::first_after(state, spec, at, job.anchor)
-            .unwrap_or_default()
-            .map_or("it is never due again".to_owned(), |next| format!("it is due next at {next}"));
+        let next = match timing::first_after(state, spec, at, job.anchor).unwrap_or_default() {
+            _ if spec.disabled => "the job is also disabled".to_owned(),
+            Some(next) => format!("it is due next at {next}"),
+            None => "it is never due again".to_owned(),
+        };
         return (false, format!("its schedule does not include this time: {next}"));
     }
     if let Some(starts) = spec.starts_at.filter(|starts| at < *starts) {

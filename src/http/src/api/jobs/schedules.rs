@@ -11,8 +11,7 @@ use cronclave_jobs::history::query::{Order, Select, Sort};
 use cronclave_schedule::id::JobName;
 use cronclave_schedule::{Schedule, Upcoming, Zone};
 use cronclave_scheduler::planning::{explain, forecast};
-use cronclave_scheduler::view::ExecutionView;
-use cronclave_scheduler::view::JobView;
+use cronclave_scheduler::view::{ExecutionView, JobView};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -95,7 +94,7 @@ pub(crate) async fn explain(
     let at = at.or(waits).or_else(|| JobView::next_of(job, &view.state, now)).unwrap_or(now);
     let mut explained = explain::explain(&view.state, job, &page.rows, at, now);
     crate::api::runs::waits::add_reasons(&view.state, &mut explained.rows, now);
-    let next = explain::next_after(&view.state, job, now.max(at));
+    let next = explain::next_after(&view.state, job, now.max(at)).filter(|_| !job.spec.disabled);
     let members = fetch_members(&asked, until).await?.into_iter();
     let silent = members.filter(|member| member.status == MemberStatus::Failed);
     let silent: Vec<_> = silent.map(|member| member.name).collect();
