@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::timing::{Schedules, local_text};
 use crate::history::query::Page;
+use crate::id::ExecutionId;
 use crate::model::execution::{Execution, Outcome};
 use crate::model::job::Job;
 use crate::model::lineage::Purpose;
@@ -13,7 +14,8 @@ use crate::model::run_status::JobStatus;
 use crate::model::run_values::Values;
 use crate::state::State;
 use crate::time::{TICK, Wall};
-use crate::verdict::{Accounts, Verdict, decisive_execution};
+use crate::verdict::recorded::may_lack_records;
+use crate::verdict::{Account, Accounts, Verdict, decisive_execution};
 
 /// A time of a job, and what has become of it.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +47,12 @@ fn accounts_of(state: &State, job: &Job, pages: &[Page]) -> Accounts {
     Accounts::of(pages, state.open_of(job), job.spec.rules().params.with_defaults(Values::new()))
 }
 
+/// Returns the verdict of a time, also if the history has deleted some nodes of its failed run.
+fn verdict_of(state: &State, job: &Job, account: &Account) -> Verdict {
+    let whole = state.whole_account(&job.spec.name, account);
+    whole.filter(|_| account.verdict() == Verdict::Unknown).unwrap_or(account).verdict()
+}
+
 fn last_time(execution: &Execution) -> Wall {
     execution.span.map_or(execution.time(), |span| span.last)
 }
@@ -64,7 +72,8 @@ pub(super) fn last_unskipped(
     times.extend(
         accounts.rerun_times().filter(|it| is_for_rerun && accounts.backfilled(*it).is_some()),
     );
-    let verdict = |time| accounts.backfilled(time).unwrap_or_else(|| accounts.at(time)).verdict();
+    let account = |time| accounts.backfilled(time).unwrap_or_else(|| accounts.at(time));
+    let verdict = |time| verdict_of(state, job, &account(time));
     let times = times.into_iter().rev().filter(|it| (from..=to).contains(it));
     let mut all = times.map(|time| Awaited { time, verdict: verdict(time) });
     // The status of the job stands for records that the history has deleted.
@@ -94,7 +103,9 @@ pub(super) fn in_period(
     let roots = Vec::from_iter(roots.iter().filter_map(|it| state.job(it)));
     if roots.iter().all(|it| schedules.unbounded(state, it).is_none()) {
         let all = state.open_of(job).chain(pages.iter().flat_map(|it| &it.rows)).map(|it| &**it);
-        return newest(all.filter(|it| (from..=to).contains(&it.time())).collect());
+        let complete_from = pages.iter().filter_map(|it| it.scan.complete_from).max();
+        let all = all.filter(|it| (from..=to).contains(&it.time()));
+        return newest(job, all.collect(), complete_from);
     }
     let accounts = accounts_of(state, job, pages);
     let firsts = accounts.runs.iter().map(|it| &it.records[0]);
@@ -111,19 +122,36 @@ pub(super) fn in_period(
     }
     times.retain(|it| (from..=to).contains(it));
     let time = *times.range(..=own).next_back().or(times.first())?;
-    Some(Awaited { time, verdict: accounts.at(time).verdict() })
+    let mut verdict = verdict_of(state, job, &accounts.at(time));
+    let mut regular = accounts.runs_for(time).into_iter().filter(|it| it.is_regular_for(time));
+    if verdict == Verdict::Unknown && regular.any(|it| is_last_success(job, it.results.id)) {
+        verdict = Verdict::OnTime;
+    }
+    Some(Awaited { time, verdict })
+}
+
+/// Returns whether the job itself knows that a run has succeeded on all nodes, whichever records of
+/// it the history has deleted. It knows that of the run that has ended last.
+fn is_last_success(job: &Job, run: ExecutionId) -> bool {
+    job.last_group.is_some_and(|it| it.id == run && it.status() == JobStatus::Success)
 }
 
 /// Returns the result of the newest run among these executions that was not skipped.
-fn newest(mut all: Vec<&Execution>) -> Option<Awaited> {
-    all.retain(|it| it.course.step.is_none() && it.outcome != Outcome::Skipped);
-    let run = all.iter().map(|it| it.group).max()?;
+fn newest(job: &Job, mut all: Vec<&Execution>, complete_from: Option<Wall>) -> Option<Awaited> {
+    all.retain(|it| it.course.step.is_none());
+    let run = all.iter().filter(|it| it.outcome != Outcome::Skipped).map(|it| it.group).max()?;
     all.retain(|it| it.group == run);
+    let is_cut = all.iter().any(|it| it.course.lacks_other_nodes)
+        || may_lack_records(all.iter().min_by_key(|it| it.id)?, complete_from);
+    all.retain(|it| it.outcome != Outcome::Skipped);
     let execution = decisive_execution(&all)?;
-    let verdict = match execution.outcome {
-        outcome if outcome.is_open() => Verdict::Pending,
-        outcome if outcome == Outcome::Succeeded || execution.is_spare() => Verdict::OnTime,
-        outcome => outcome.as_str().parse().unwrap_or(Verdict::Unknown),
+    let is_success = execution.outcome == Outcome::Succeeded || execution.is_spare();
+    let verdict = match is_success {
+        _ if execution.outcome.is_open() => Verdict::Pending,
+        // The deleted results of its other nodes may have been failures.
+        true if is_cut && !is_last_success(job, run) => Verdict::Lost,
+        true => Verdict::OnTime,
+        false => execution.outcome.as_str().parse().unwrap_or(Verdict::Unknown),
     };
     Some(Awaited { time: execution.time(), verdict })
 }

@@ -125,6 +125,17 @@ impl Account {
         self.counted().filter(|run| run.has_run).map(|run| run.id)
     }
 
+    /// Returns whether whole runs have begun, and the history may lack nodes of each of them.
+    pub(crate) fn may_lack_nodes(&self) -> bool {
+        let mut begun = self.whole_runs().filter(|run| run.has_run).peekable();
+        begun.peek().is_some() && begun.all(|run| run.is_incomplete)
+    }
+
+    /// Returns whether both accounts are about the same regular run.
+    pub(crate) fn has_regular_run_of(&self, other: &Self) -> bool {
+        self.regular().zip(other.regular()).is_some_and(|(own, other)| own.id == other.id)
+    }
+
     /// Returns whether a node has done its work, or the history may have deleted such a success.
     pub(crate) fn has_work_to_keep(&self) -> bool {
         self.counted().any(|run| {

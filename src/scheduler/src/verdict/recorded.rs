@@ -219,11 +219,8 @@ impl Accounts {
     fn add(&mut self, records: Vec<Arc<Execution>>, is_regular: bool) {
         let (first, at) = (&records[0], self.runs.len());
         let mut results = RunResults::new(first, is_regular);
-        let is_single = first.course.workflow.is_some() || first.mark().is_some();
-        results.is_incomplete = !is_single
-            && (first.id != first.group
-                || Some(first.claimed_at) < self.scan.complete_from
-                || records.iter().any(|it| it.course.lacks_other_nodes));
+        results.is_incomplete = records.iter().any(|it| it.course.lacks_other_nodes)
+            || may_lack_records(first, self.scan.complete_from);
         // The history has deleted the attempts before it, and those of other nodes with them.
         results.has_run = first.is_retry();
         let mut delays = BTreeMap::new();
@@ -369,6 +366,13 @@ impl RecordedRun {
         let first = &self.records[0];
         self.results.is_regular && (first.span.is_some() || first.time() == time)
     }
+}
+
+/// Returns whether the history may have deleted records of a run before `first`, its oldest one.
+/// `complete_from` is that of the [`Scan`].
+pub(crate) fn may_lack_records(first: &Execution, complete_from: Option<Wall>) -> bool {
+    let is_single = first.course.workflow.is_some() || first.mark().is_some();
+    !is_single && (first.id != first.group || Some(first.claimed_at) < complete_from)
 }
 
 /// Returns whether a record has replaced that of a lost execution.

@@ -297,7 +297,7 @@ fn is_whole_backfill(run: &Execution) -> bool {
 /// Returns whether a run may repeat `done`. If the history keeps only later runs for some nodes, it
 /// cannot tell what the other nodes have done, and `--lost` runs all work. It can also delete a
 /// rerun before the failure, the first run of a child before a later one, and the attempts before
-/// a failed retry, which then does not tell whose work it was.
+/// a failed retry, which then does not tell whose work it was, and some nodes of a failed run.
 fn is_repeated_as_lost(
     state: &State,
     execution: &Execution,
@@ -319,7 +319,10 @@ fn is_repeated_as_lost(
     let has_failed_retry = earlier.iter().any(|it| {
         it.is_retry() && it.outcome != Outcome::Succeeded && it.course.workflow.is_none()
     });
-    let may_be_deleted = (is_whole && (has_failed_later || has_failed_retry)) || is_outlived;
+    let has_failed_beside =
+        earlier.iter().any(|it| it.group == done.group && it.outcome != Outcome::Succeeded);
+    let lacks_nodes = has_failed_later || has_failed_retry || has_failed_beside;
+    let may_be_deleted = (is_whole && lacks_nodes) || is_outlived;
     Exemption::SuccessForgotten.allows(may_lack_records && has_consent && may_be_deleted)
 }
 

@@ -63,16 +63,16 @@ impl Alerts {
         Self { queues, problems, acknowledged, tally, totals, accounts: OrdMap::new() }
     }
 
-    /// Takes the accounts of a snapshot.
+    /// Takes the accounts of a snapshot, or those for the view of a role.
     pub(crate) fn restore_accounts(&mut self, accounts: Vec<(JobName, Arc<RecentAccounts>)>) {
         self.accounts = accounts.into();
     }
 
-    /// Keeps only some rules, and the problems of some jobs, for the view of a role.
+    /// Keeps only some rules, and the problems and accounts of some jobs, for the view of a role.
     pub(crate) fn retain(&mut self, rules: impl Fn(&str) -> bool, jobs: impl Fn(&JobName) -> bool) {
         self.queues = only(&self.queues, |name| rules(name));
-        self.problems = only(&self.problems, jobs);
-        self.accounts.clear();
+        self.problems = only(&self.problems, &jobs);
+        self.accounts = only(&self.accounts, jobs);
     }
 
     /// Removes the errors of called jobs that are not shown from the problems of their callers.

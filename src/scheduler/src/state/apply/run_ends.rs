@@ -115,7 +115,7 @@ impl State {
     }
 
     fn account_of(&self, execution: &Execution) -> Option<&Account> {
-        self.alerts.accounts().get(&execution.job)?.at(execution.time())
+        self.recent_account(&execution.job, execution.time())
     }
 
     /// Adds the run that `last` has ended to its account. Returns its result on all nodes.

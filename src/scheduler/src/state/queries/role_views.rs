@@ -225,6 +225,8 @@ impl State {
         // A plan needs these to ask for consent.
         state.incidents.gaps = self.gaps().iter().map(|it| it.under(&prefixes)).collect();
         state.incidents.cleared.0 = under(&self.incidents.cleared.0, &prefixes);
+        let accounts = under(self.alerts.accounts(), &prefixes);
+        state.alerts.restore_accounts(accounts.into_iter().collect());
         state.incidents.past_times.0 = under(&self.incidents.past_times.0, &prefixes);
         // A report needs these for the real time of a change.
         state.incidents.corrections.clone_from(&self.incidents.corrections);

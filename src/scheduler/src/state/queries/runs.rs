@@ -10,6 +10,7 @@ use crate::model::workflow_run::WorkflowRun;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::Wall;
+use crate::verdict::Account;
 
 impl State {
     /// Returns the executions that wait for a node, oldest first.
@@ -77,6 +78,17 @@ impl State {
         let mut open = self.job(&lost.job).into_iter().flat_map(|job| self.open_of(job));
         open.any(|it| it.run() != lost.run() && it.time() == lost.time())
             || self.alerts.accounts().get(&lost.job).is_some_and(|it| it.may_have_later_run(lost))
+    }
+
+    /// Returns the account that the state keeps of a time that has failed lately.
+    pub(crate) fn recent_account(&self, job: &JobName, time: Wall) -> Option<&Account> {
+        self.alerts.accounts().get(job)?.at(time)
+    }
+
+    /// Returns an account of the history with the results that the limits have deleted from it. The
+    /// state has these if the time has failed lately.
+    pub(crate) fn whole_account(&self, job: &JobName, recorded: &Account) -> Option<&Account> {
+        self.recent_account(job, recorded.time).filter(|it| it.has_regular_run_of(recorded))
     }
 
     /// Returns the time of a rerun; `None` for other runs, and at levels that treat all alike.

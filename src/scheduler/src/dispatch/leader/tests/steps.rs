@@ -2,6 +2,7 @@
 
 mod backfills;
 mod bad_days;
+mod cut_runs;
 mod doubt;
 mod doubt_by_name;
 mod edits;

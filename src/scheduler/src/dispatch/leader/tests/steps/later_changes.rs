@@ -171,7 +171,9 @@ fn child_whose_records_a_limit_has_deleted_follows_only_with_consent() {
 
 #[test]
 fn time_without_any_record_names_a_child_whose_history_does_not_cover_it() {
-    let (cluster, at) = (with_finished_child(), time(NIGHT));
+    let (mut cluster, at) = (with_finished_child(), time(NIGHT));
+    // Otherwise the state still knows that the night has begun.
+    cluster.apply(Command::ForgetRuns { name: job_name("job") });
     let (now, past) =
         (cluster.bench.now.wall, Past::new(&cluster.bench.state, &cluster.job(), (at, at)));
     let mut past = past.with_children(&Role::whole(Rank::Admin));

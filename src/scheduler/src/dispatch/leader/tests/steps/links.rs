@@ -18,7 +18,7 @@ impl Cluster {
         self.apply(Command::Rule(ClusterRule::Limit { label: label.into(), max: Some(1) }));
     }
 
-    fn pass_until(&mut self, text: &str) {
+    pub(super) fn pass_until(&mut self, text: &str) {
         self.pass(time(text).saturating_since(self.bench.now.wall));
     }
 
