@@ -93,10 +93,15 @@ impl JobCounters {
                 other.job == execution.job && other.outcome == execution.outcome
             }) && steps.iter().any(|step| matches!(step, Step::Closed { id, .. } if *id == named))
         };
+        // A rerun of an older time leaves the status alone, even if it fails later in this entry.
+        let end_of = |wanted: ExecutionId| {
+            steps.iter().position(|step| matches!(step, Step::Closed { id, .. } if *id == wanted))
+        };
+        let ended_later = |named| end_of(id).is_some() && end_of(named) > end_of(id);
         for (kind, outcome) in [(Kind::Failed, Outcome::Failed), (Kind::Lost, Outcome::Lost)] {
             let open = problems.iter().find(|it| it.kind == kind && it.recovered_at.is_none());
             let holds = match status_of(job) {
-                JobStatus::Success => open.is_none(),
+                JobStatus::Success => open.is_none_or(|it| it.execution.is_some_and(ended_later)),
                 JobStatus::Failed if execution.outcome == outcome => open.is_some_and(|it| {
                     it.execution.is_some_and(ended_alike) && it.last_at == model.last_stamp
                 }),
