@@ -10,13 +10,15 @@
 //! | `pieces` | that work by step, item, node and called run | report, plans, web UI |
 //! | `recorded` | all accounts, from the execution history | report, backfill, rerun |
 //! | `recent` | a few, in the replicated state | job status, joins, problems, notifications |
+//! | `recalled` | these few, in place of the records that the history has deleted | `recorded` |
 //!
 //! **Invariants**
 //! - A time that is done stays done, whatever runs follow.
-//! - A time without a record is unknown.
+//! - A time that neither source has is unknown.
 
 mod account;
 mod pieces;
+pub(crate) mod recalled;
 pub(crate) mod recent;
 pub(crate) mod recorded;
 mod run;

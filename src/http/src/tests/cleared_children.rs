@@ -50,6 +50,7 @@ async fn run_is_not_shown_as_a_success_if_results_of_its_other_nodes_were_delete
         (left.outcome, left.course.lacks_other_nodes) = (Outcome::Succeeded, is_cleared);
         let run = Run { record: Arc::clone(&record), others: Vec::new() };
         let zone = cronclave_schedule::Zone::UTC;
-        assert_eq!(json!(RunView::new(&run, &zone))["outcome"], expected);
+        let view = RunView::new(&run, &bench.fake.lock().jobs, &zone);
+        assert_eq!(json!(view)["outcome"], expected);
     }
 }

@@ -15,7 +15,7 @@ use crate::model::run_values::Values;
 use crate::state::State;
 use crate::time::{TICK, Wall};
 use crate::verdict::recorded::may_lack_records;
-use crate::verdict::{Account, Accounts, Verdict, decisive_execution};
+use crate::verdict::{Accounts, Verdict, decisive_execution};
 
 /// A time of a job, and what has become of it.
 #[derive(Clone, Copy, Debug)]
@@ -44,13 +44,8 @@ impl Awaited {
 }
 
 fn accounts_of(state: &State, job: &Job, pages: &[Page]) -> Accounts {
-    Accounts::of(pages, state.open_of(job), job.spec.rules().params.with_defaults(Values::new()))
-}
-
-/// Returns the verdict of a time, also if the history has deleted some nodes of its failed run.
-fn verdict_of(state: &State, job: &Job, account: &Account) -> Verdict {
-    let whole = state.whole_account(&job.spec.name, account);
-    whole.filter(|_| account.verdict() == Verdict::Unknown).unwrap_or(account).verdict()
+    let defaults = job.spec.rules().params.with_defaults(Values::new());
+    Accounts::of(pages, state.open_of(job), defaults).with(state.recalled(job))
 }
 
 fn last_time(execution: &Execution) -> Wall {
@@ -69,13 +64,17 @@ pub(super) fn last_unskipped(
     let accounts = accounts_of(state, job, pages);
     let regular = accounts.runs.iter().filter(|it| it.results.is_regular);
     let mut times = BTreeSet::from_iter(regular.map(|it| last_time(&it.records[0])));
-    times.extend(
-        accounts.rerun_times().filter(|it| is_for_rerun && accounts.backfilled(*it).is_some()),
-    );
+    // The times between an older one and `to` may have succeeded, and lost their records too.
+    let recalled = Vec::from_iter(accounts.recalled.spans().map(|(span, _)| span.last));
+    if !recalled.is_empty() {
+        let last = Schedules::default().before(state, job, to + TICK);
+        times.extend(last.filter(|it| recalled.contains(it)));
+    }
+    let others = accounts.rerun_times().into_iter();
+    times.extend(others.filter(|it| is_for_rerun && accounts.backfilled(*it).is_some()));
     let account = |time| accounts.backfilled(time).unwrap_or_else(|| accounts.at(time));
-    let verdict = |time| verdict_of(state, job, &account(time));
     let times = times.into_iter().rev().filter(|it| (from..=to).contains(it));
-    let mut all = times.map(|time| Awaited { time, verdict: verdict(time) });
+    let mut all = times.map(|time| Awaited { time, verdict: account(time).verdict() });
     // The status of the job stands for records that the history has deleted.
     let by_status = match job.status {
         JobStatus::Success | JobStatus::Untriggered => Verdict::OnTime,
@@ -122,7 +121,7 @@ pub(super) fn in_period(
     }
     times.retain(|it| (from..=to).contains(it));
     let time = *times.range(..=own).next_back().or(times.first())?;
-    let mut verdict = verdict_of(state, job, &accounts.at(time));
+    let mut verdict = accounts.at(time).verdict();
     let mut regular = accounts.runs_for(time).into_iter().filter(|it| it.is_regular_for(time));
     if verdict == Verdict::Unknown && regular.any(|it| is_last_success(job, it.results.id)) {
         verdict = Verdict::OnTime;

@@ -255,7 +255,7 @@ impl Past {
             Ok(Some(note))
         };
         Arc::make_mut(&mut runs.times).retain(|time| {
-            let is_new = accounts.runs_for(*time).is_empty()
+            let is_new = !accounts.has_run_for(*time)
                 && !accounts.with_records(*time, &given).may_be_damaged(&self.job)
                 && self.spared(*time, &terms).is_empty()
                 && self.state.in_doubt_until(&self.job).is_none()

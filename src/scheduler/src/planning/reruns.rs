@@ -145,7 +145,9 @@ impl Planner {
         let (mut jobs, mut needed) = (BTreeSet::new(), BTreeSet::new());
         for job in times.all_jobs().filter(|job| job.spec.is_child()) {
             let name = &job.spec.name;
-            for time in times.missing(name).filter(|it| times.is_passed_over(it)) {
+            // A time without a record needs the results of its parent again.
+            let all = times.missing(name);
+            for time in all.filter(|it| times.is_passed_over(it) || it.lacks_records()) {
                 let Ok(cycle) = matching.cycle(&times.state, name, time.account.time) else {
                     continue;
                 };

@@ -97,6 +97,11 @@ pub(crate) fn check_sometimes(state: &State) {
     }
 }
 
+/// Drops the accounts of the recent times, as seven days do, so that only the history knows them.
+pub(crate) fn forget_accounts(state: &mut State) {
+    state.alerts.restore_accounts(Vec::new());
+}
+
 fn secs(secs: i64) -> Wall {
     Wall::from_secs(secs)
 }

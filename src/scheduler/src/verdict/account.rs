@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::Verdict;
-use super::run::{NodeResult, RunResults, decisive};
+use super::run::{NodeResult, Origin, RunResults, decisive};
 use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::Execution;
 use crate::model::run_values::Values;
@@ -131,15 +131,26 @@ impl Account {
         begun.peek().is_some() && begun.all(|run| run.is_incomplete)
     }
 
-    /// Returns whether both accounts are about the same regular run.
-    pub(crate) fn has_regular_run_of(&self, other: &Self) -> bool {
-        self.regular().zip(other.regular()).is_some_and(|(own, other)| own.id == other.id)
+    /// Returns whether the state has given the results of a run, so that its records do not matter.
+    pub(crate) fn recalls(&self, run: ExecutionId) -> bool {
+        self.runs.iter().any(|it| it.id == run && it.origin != Origin::Records)
+    }
+
+    /// Returns the regular run, if only the state has it or some of its nodes.
+    pub(crate) fn recalled_regular_run(&self) -> Option<ExecutionId> {
+        self.regular().filter(|it| it.origin != Origin::Records).map(|it| it.id)
+    }
+
+    /// Returns a failed run that may have done work of which neither a record nor the state tells.
+    pub(crate) fn run_with_unknown_work(&self) -> Option<ExecutionId> {
+        self.counted().find(|run| run.origin == Origin::StateSinceFailure).map(|run| run.id)
     }
 
     /// Returns whether a node has done its work, or the history may have deleted such a success.
     pub(crate) fn has_work_to_keep(&self) -> bool {
         self.counted().any(|run| {
             (run.has_run && run.is_incomplete)
+                || (run.may_lack_nodes() && run.nodes.iter().any(|it| it.node.is_some()))
                 || !run.only.is_empty()
                 || run.done_nodes().next().is_some()
         })
@@ -150,9 +161,19 @@ impl Account {
         self.counted().flat_map(|run| run.done_nodes().map(|node| (node, run.id))).collect()
     }
 
-    /// Returns whether the history has the run that the schedule has decided.
+    /// Returns the verdict of the run that the schedule has decided, if that is known.
+    pub(crate) fn regular_verdict(&self) -> Option<Verdict> {
+        self.regular().map(RunResults::verdict)
+    }
+
+    /// Returns whether the run that the schedule has decided is known.
     pub(crate) fn has_regular_run(&self) -> bool {
         self.regular().is_some()
+    }
+
+    /// Returns whether the time has another run than its regular one.
+    pub(crate) fn has_reruns(&self) -> bool {
+        self.runs.iter().any(|run| !run.is_regular)
     }
 
     /// Returns whether the time has runs, and all of them count.

@@ -18,7 +18,7 @@ use crate::model::job::Job;
 use crate::model::late_times::Span;
 use crate::model::lineage::Purpose;
 use crate::model::run_values::{Values, len_of};
-use crate::time::Wall;
+use crate::time::{TICK, Wall};
 
 /// How long after a scheduled time its account is kept: over a long weekend, and some days more.
 pub(crate) const ACCOUNTS_KEPT: Duration = Duration::from_secs(7 * 86_400);
@@ -144,6 +144,22 @@ impl RecentAccounts {
     /// Returns the account of a scheduled time, if it is kept.
     pub(crate) fn at(&self, time: Wall) -> Option<&Account> {
         Some(&self.entries[self.position(time)?].account)
+    }
+
+    /// Returns all accounts with their times. A time comes after the range that contains it.
+    pub(super) fn spans(&self) -> impl Iterator<Item = (Span, &Account)> {
+        self.entries.iter().map(|it| (it.span, &it.account))
+    }
+
+    /// Returns the ranges in which all times have the same account, each with their number if that
+    /// is known. A time that was taken out of a range divides it.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = ((Wall, Wall), Option<u64>)> {
+        self.entries.iter().flat_map(|it| {
+            let count = it.taken.is_empty().then_some(it.span.count);
+            let firsts = [it.span.first].into_iter().chain(it.taken.iter().map(|at| *at + TICK));
+            let lasts = it.taken.iter().map(|at| *at - TICK).chain([it.span.last]);
+            firsts.zip(lasts).filter(|(first, last)| first <= last).map(move |range| (range, count))
+        })
     }
 
     /// Returns whether a later run than that of `execution` may have ended for the same time.

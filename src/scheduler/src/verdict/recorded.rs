@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Verdict;
 use super::account::Account;
 use super::pieces::may_have_effect;
+use super::recalled::Recalled;
 use super::run::RunResults;
 use crate::history::query::{Page, Scan};
 use crate::id::{ExecutionId, LogIndex, NodeName};
@@ -32,6 +33,14 @@ pub(crate) fn results_of(account: &Account, records: &[Arc<Execution>]) -> Optio
     let good = records.iter().filter(|it| it.group == run && it.outcome == Outcome::Succeeded);
     let [only] = Vec::from_iter(good)[..] else { return None };
     only.course.results.as_deref().cloned()
+}
+
+/// Returns the results that a parent has for its child; `None` unless a record has its success.
+pub(crate) fn recorded_results(account: &Account, records: &[Arc<Execution>]) -> Option<Values> {
+    let decides = |it: &Execution| it.mark().is_some() || Some(it.group) == account.last_run();
+    let is_recorded = records.iter().any(|it| decides(it));
+    (account.verdict().is_success() && is_recorded)
+        .then(|| results_of(account, records).unwrap_or_default())
 }
 
 /// An account with the records of its runs, sorted by id.
@@ -169,6 +178,7 @@ pub struct Accounts {
     scan: Scan,
     /// The manual runs that a recovery has skipped, by their scheduled times.
     doubted: BTreeMap<Wall, Vec<Arc<Execution>>>,
+    pub(crate) recalled: Recalled,
 }
 
 impl Accounts {
@@ -196,9 +206,9 @@ impl Accounts {
                 .or_default()
                 .push(execution);
         }
-        let (runs, by_time, ranges) = Default::default();
+        let (runs, by_time, ranges, recalled) = Default::default();
         let doubted = doubted(records.values());
-        let mut accounts = Self { runs, by_time, ranges, doubted, params, scan };
+        let mut accounts = Self { runs, by_time, ranges, doubted, params, scan, recalled };
         let mut decided = BTreeSet::new();
         for records in grouped.into_values() {
             let first = &records[0];
@@ -214,6 +224,16 @@ impl Accounts {
             accounts.add(records, is_regular);
         }
         accounts
+    }
+
+    /// Adds what the state knows of the records that the history has deleted.
+    pub(crate) fn with(mut self, recalled: Recalled) -> Self {
+        for run in self.runs.iter_mut().filter(|it| it.results.is_incomplete) {
+            if let Some(whole) = recalled.complete(&run.results, &run.records) {
+                run.results = whole;
+            }
+        }
+        Self { recalled, ..self }
     }
 
     fn add(&mut self, records: Vec<Arc<Execution>>, is_regular: bool) {
@@ -242,11 +262,16 @@ impl Accounts {
     /// Returns the account of a scheduled time.
     pub fn at(&self, time: Wall) -> Account {
         let mut account = Account::new(time, self.params.clone());
-        account.may_lack_reruns = Some(time) < self.scan.reruns_from;
-        for run in self.runs_for(time) {
-            account.may_lack_reruns |= self.may_outlive_reruns(run);
+        let runs = self.runs_for(time);
+        for run in &runs {
             account.add(RunResults { is_regular: run.is_regular_for(time), ..run.results.clone() });
         }
+        self.recalled.add_deleted_runs(&mut account);
+        let has_all_runs =
+            account.regular().is_some_and(|it| self.recalled.has_all_runs_since(time, it.id));
+        account.may_lack_reruns = !has_all_runs
+            && (Some(time) < self.scan.reruns_from
+                || runs.iter().any(|run| self.may_outlive_reruns(run)));
         // A skip at a recovery is unknown. A time that was missed or has failed keeps its values,
         // as in the accounts from which problems and alerts follow.
         let is_skipped = |run: &RunResults| {
@@ -273,6 +298,7 @@ impl Accounts {
         run: ExecutionId,
         pages: &'a [Page],
         open: impl Iterator<Item = &'a Arc<Execution>>,
+        recalled: Recalled,
     ) -> Option<TimeRecords> {
         let all = pages.iter().flat_map(|page| &page.rows).chain(open);
         let all = all.filter(|it| it.course.step.is_none() && it.group >= run);
@@ -287,7 +313,10 @@ impl Accounts {
         for records in all.chunk_by(|one, other| one.group == other.group) {
             accounts.add(records.to_vec(), records[0].group == run);
         }
-        Some(accounts.with_records(first.time(), &Values::new()))
+        // The state has no account of these, and its runs for their time do other work.
+        let is_apart = is_called(&first) || !first.concerns_schedule();
+        let recalled = if is_apart { Recalled::default() } else { recalled.since(run) };
+        Some(accounts.with(recalled).with_records(first.time(), &Values::new()))
     }
 
     /// Returns the account of a time with its records. Other values in `given` than those of the
@@ -329,7 +358,12 @@ impl Accounts {
         self.runs_for(time).into_iter().filter(|it| is_called(&it.records[0])).map(|it| &it.results)
     }
 
-    /// Returns the runs for a scheduled time, oldest first.
+    /// Returns whether a record or the state has a run for a time.
+    pub(crate) fn has_run_for(&self, time: Wall) -> bool {
+        !self.runs_for(time).is_empty() || self.recalled.runs_for(time).next().is_some()
+    }
+
+    /// Returns the runs with records for a scheduled time, oldest first.
     pub(crate) fn runs_for(&self, time: Wall) -> Vec<&RecordedRun> {
         let range = self.ranges.range(..=time).next_back().filter(|(_, (last, _))| *last >= time);
         let own = self.by_time.get(&time).into_iter().flatten();
@@ -351,12 +385,14 @@ impl Accounts {
     }
 
     /// Returns the times that have another run than their regular one, or may have had one.
-    pub(crate) fn rerun_times(&self) -> impl Iterator<Item = Wall> {
+    pub(crate) fn rerun_times(&self) -> BTreeSet<Wall> {
         let is_alone =
             |run: &RecordedRun, time| run.is_regular_for(time) && !self.may_outlive_reruns(run);
         let all = self.by_time.iter();
-        all.filter(move |(time, runs)| runs.iter().any(|at| !is_alone(&self.runs[*at], **time)))
-            .map(|(time, _)| *time)
+        let recorded =
+            all.filter(|(time, runs)| runs.iter().any(|at| !is_alone(&self.runs[*at], **time)));
+        let recalled = self.recalled.spans().filter(|(_, account)| account.has_reruns());
+        recorded.map(|(time, _)| *time).chain(recalled.map(|(span, _)| span.first)).collect()
     }
 }
 

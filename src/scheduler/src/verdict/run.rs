@@ -32,11 +32,30 @@ pub(crate) struct NodeResult {
     first_lost: ExecutionId,
 }
 
+impl NodeResult {
+    /// Returns the outcome of a run that this failure has decided.
+    pub(crate) fn outcome(&self) -> Outcome {
+        let outcomes = [(Verdict::Lost, Outcome::Lost), (Verdict::Cancelled, Outcome::Cancelled)];
+        outcomes.into_iter().find(|it| it.0 == self.verdict).map_or(Outcome::Failed, |it| it.1)
+    }
+}
+
 /// Returns the failure that decides for all of them.
 pub(super) fn decisive<'a>(
     failures: impl Iterator<Item = &'a NodeResult>,
 ) -> Option<&'a NodeResult> {
     failures.min_by_key(|it| PRECEDENCE.iter().position(|verdict| *verdict == it.verdict))
+}
+
+/// Where the results of a run in an account of the history come from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Origin {
+    #[default]
+    Records,
+    /// The replicated state, which has them all.
+    State,
+    /// The replicated state, which may lack nodes or steps that have succeeded before a failure.
+    StateSinceFailure,
 }
 
 /// One run, or one round of a workflow's run.
@@ -58,6 +77,8 @@ pub(crate) struct RunResults {
     /// Whether the history may have deleted some of its records.
     pub(super) is_incomplete: bool,
     pub(crate) nodes: Vec<NodeResult>,
+    #[serde(skip)]
+    pub(super) origin: Origin,
 }
 
 impl RunResults {
@@ -88,7 +109,13 @@ impl RunResults {
             has_run: false,
             is_incomplete: false,
             nodes: Vec::new(),
+            origin: Origin::Records,
         }
+    }
+
+    /// Returns whether the run may have had other nodes than those of its results.
+    pub(crate) fn may_lack_nodes(&self) -> bool {
+        self.has_run && (self.is_incomplete || self.origin == Origin::StateSinceFailure)
     }
 
     /// Returns whether `execution` is one of this run.

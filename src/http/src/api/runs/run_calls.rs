@@ -132,7 +132,7 @@ pub(crate) async fn list(
     let mut runs = run_records::newest(&asked, &name, skip.saturating_add(count)).await?;
     let work = compute(move || {
         waits::add_reasons(&view.state, runs.iter_mut().flat_map(Run::all_mut), asked.api.now());
-        let views = runs.iter().skip(skip).map(|run| RunView::new(run, &zone));
+        let views = runs.iter().skip(skip).map(|run| RunView::new(run, &view.state, &zone));
         asked.answer_read(&views.collect::<Vec<_>>())
     });
     Ok(work.await.expect("a list is only ever read"))
@@ -155,7 +155,7 @@ async fn show_run(
     let read = run_records::load(&asked, job, id).await;
     let mut run = run_records::or_of_deleted_job(read, state, job, id)?;
     waits::add_reasons(state, run.all_mut(), asked.api.now());
-    Ok(show(asked, StatusCode::OK, run, zone_or_default(state, job)).await)
+    Ok(show(asked, StatusCode::OK, run, state).await)
 }
 
 /// `GET /v1/runs/:run`: a run of any job.
@@ -183,7 +183,6 @@ pub(crate) async fn cancel(
         reason => format!("cancelled by a client: {reason}"),
     };
     let first = asked.view(ApiCall::deadline()).await?;
-    let zone = zone_or_default(&first.state, &name);
     let read = run_records::record(&asked, &name, &id).await;
     let read = read.map(|record| Run { record, others: Vec::new() });
     let before = run_records::or_of_deleted_job(read, &first.state, &name, &id)?;
@@ -229,7 +228,7 @@ pub(crate) async fn cancel(
         survivors::give_up(&asked, execution, &note).await?;
     }
     let run = after_write(&asked, &name, before).await;
-    Ok(show(asked, StatusCode::ACCEPTED, run, zone).await)
+    Ok(show(asked, StatusCode::ACCEPTED, run, &first.state).await)
 }
 
 /// `POST /v1/jobs/:job/runs/:run/repeat`: begins another round of a run that has ended.
@@ -320,7 +319,7 @@ pub(crate) async fn approve(
     let role = role_name(&asked, state);
     let allowed = state.check_approver(&caller.role, role.as_slice(), execution);
     allowed.map_err(|denial| ApiError::Forbidden(denial.to_string()))?;
-    let zone = zone_of(state, &name)?;
+    find(state, &name)?;
     let job = name.clone();
     let command = RunCommand::Approve { job, execution, is_approved: approved, reason };
     match refusal(&asked.write(ApiCall::deadline(), Write::Run(Box::new(command))).await?) {
@@ -331,7 +330,7 @@ pub(crate) async fn approve(
         Some(reject) => return Err(rejected(&name, reject)),
     }
     let run = after_write(&asked, &name, Run { record, others: Vec::new() }).await;
-    Ok(show(asked, StatusCode::OK, run, zone).await)
+    Ok(show(asked, StatusCode::OK, run, state).await)
 }
 
 /// Returns the name of the role of the caller's token, if it has one.
@@ -433,8 +432,10 @@ async fn after_write(asked: &ApiCall, job: &JobName, before: Run) -> Run {
 
 /// Returns a run as the answer. Thousands of executions take time to write, so this does not run on
 /// a thread that handles the node's messages.
-async fn show(asked: ApiCall, status: StatusCode, run: Run, zone: Zone) -> Response {
-    let work = compute(move || asked.as_read(asked.answer(status, &RunView::new(&run, &zone))));
+async fn show(asked: ApiCall, status: StatusCode, run: Run, state: &State) -> Response {
+    let (zone, state) = (zone_or_default(state, &run.record.job), state.clone());
+    let work =
+        compute(move || asked.as_read(asked.answer(status, &RunView::new(&run, &state, &zone))));
     work.await.expect("a run is only ever read")
 }
 

@@ -11,6 +11,7 @@ use cronclave_jobs::model::options::steps::{Step, StepRunOn};
 use cronclave_jobs::model::run_values::as_json;
 use cronclave_jobs::model::workflow_run::{StepProgress, WorkflowRun};
 use cronclave_schedule::Zone;
+use cronclave_scheduler::state::State;
 use cronclave_scheduler::view::ExecutionView;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -145,9 +146,12 @@ struct ApprovalView<'a> {
 /// Why a run has no known result, although all executions that are left have succeeded.
 const CLEARED: &str = "the results of its other nodes were deleted with the history of the job";
 
+/// Why such a run is known not to have succeeded.
+const DELETED: &str = "on another node, whose record the history has deleted";
+
 impl<'a> RunView<'a> {
     /// Returns the view of a run of a job with this time zone.
-    pub(crate) fn new(run: &'a Run, zone: &Zone) -> Self {
+    pub(crate) fn new(run: &'a Run, state: &State, zone: &Zone) -> Self {
         let execution = &*run.record;
         let own: Vec<&Execution> = run
             .all()
@@ -181,8 +185,7 @@ impl<'a> RunView<'a> {
             | Outcome::Cancelled => decisive.outcome,
         };
         let (outcome, reason) = match outcome == Outcome::Succeeded {
-            true if own.iter().any(|it| it.course.lacks_other_nodes) => (Outcome::Lost, CLEARED),
-            true => (outcome, ""),
+            true => beyond_records(state, &own).unwrap_or((outcome, "")),
             false => (outcome, decisive.reason.as_str()),
         };
         let finished_at = own.iter().filter_map(|execution| execution.finished_at).max();
@@ -217,6 +220,13 @@ impl<'a> RunView<'a> {
             executions: own.into_iter().map(ExecutionView::from).collect(),
         }
     }
+}
+
+/// Returns the outcome and the reason of a run that is no success, although its `records` are.
+fn beyond_records(state: &State, records: &[&Execution]) -> Option<(Outcome, &'static str)> {
+    let is_cleared = records.iter().any(|it| it.course.lacks_other_nodes);
+    let known = state.deleted_failure(records).map(|it| (it, DELETED));
+    known.or(is_cleared.then_some((Outcome::Lost, CLEARED)))
 }
 
 fn steps<'a>(workflow: &'a WorkflowRun, run: &'a Run) -> Vec<StepView<'a>> {

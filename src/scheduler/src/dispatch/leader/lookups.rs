@@ -183,7 +183,7 @@ impl Leader {
             Question::Run(run, time, _) => {
                 let is_cut = job.created < run.claim
                     && pages.iter().any(|it| it.scan.reruns_from > Some(time));
-                let found = Accounts::since(run, pages, state.open_of(job));
+                let found = Accounts::since(run, pages, state.open_of(job), state.recalled(job));
                 found.map(|it| Answer::Run(Arc::new(it))).or(is_cut.then_some(Answer::Deleted))
             }
             Question::LostRerun(time, _) => lost_rerun_of_call(pages, time).map(|run| {

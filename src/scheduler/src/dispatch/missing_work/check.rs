@@ -164,6 +164,11 @@ impl Findings {
                 self.repeat(piece, Some((format!("run {run} has done it"), true)));
             }
         }
+        if let Some(run) = time.account.run_with_unknown_work().filter(|_| only.is_none()) {
+            let reason =
+                format!("run {run} may have done a part, and the history has deleted that");
+            self.repeats.push(Repetition::of_run(reason));
+        }
     }
 
     /// Adds the finished steps of a run that a new one would not know.

@@ -14,7 +14,6 @@ use crate::history::query::{Page, Scan, Select, Subject};
 use crate::history::retention::DEEDS_PAGE_MAX;
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::model::access::Role;
-use crate::model::execution::Execution;
 use crate::model::options::RunOn;
 use crate::model::rerun::PlannedRuns;
 use crate::state::State;
@@ -108,17 +107,18 @@ impl ClearedChildren {
     }
 
     /// Returns the repetition if one of these jobs would follow a `time`, and may lack records of
-    /// it. `first` is the parent's oldest record of that time. The `spared` jobs do not follow.
+    /// it. `first` is the start and the id of the parent's oldest known run for that time. The
+    /// `spared` jobs do not follow.
     pub(super) fn repetition(
         &self,
-        (time, first): (Wall, Option<&Execution>),
+        (time, first): (Wall, Option<(Wall, ExecutionId)>),
         spared: &[JobName],
     ) -> Option<Repetition> {
         // The parent can have lost its earlier records too, and a time can run before it has come.
-        let is_since = |at: Wall| at > time || first.is_some_and(|it| at >= it.claimed_at);
+        let is_since = |at: Wall| at > time || first.is_some_and(|(began, _)| at >= began);
         let deleted = self.deleted_at.iter().filter(|(_, at)| is_since(**at));
         let deleted = deleted.map(|(job, _)| (job, "its history was deleted"));
-        let is_later = |index: LogIndex| first.is_some_and(|it| index > it.group.claim);
+        let is_later = |index: LogIndex| first.is_some_and(|(_, run)| index > run.claim);
         let newer = self.created.iter().filter(|(_, index)| is_later(**index));
         let newer =
             newer.map(|(job, _)| (job, "it was created since, and may replace another job"));

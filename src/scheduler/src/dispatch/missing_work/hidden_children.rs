@@ -9,6 +9,7 @@ use crate::history::query::{Page, Select};
 use crate::id::{ExecutionId, JobName};
 use crate::model::access::Role;
 use crate::model::execution::{Execution, Outcome};
+use crate::model::job::Job;
 use crate::model::options::RunOn;
 use crate::model::rerun::PlannedRuns;
 use crate::state::State;
@@ -53,6 +54,7 @@ impl HiddenChildren {
                 children.unread.push(job.spec.name.clone());
                 children.in_doubt.add_job(whole, job);
                 children.add(whole.open_of(job));
+                add_recalled(&mut children.followed, whole, job);
             }
         }
         children
@@ -116,6 +118,17 @@ impl HiddenChildren {
                 }
             }
         });
+    }
+}
+
+/// Adds the work that the state knows of a job, whichever records the history has deleted.
+pub(super) fn add_recalled(
+    followed: &mut BTreeMap<Wall, BTreeMap<JobName, bool>>,
+    state: &State,
+    job: &Job,
+) {
+    for (time, is_lost) in state.recalled(job).effects() {
+        *followed.entry(time).or_default().entry(job.spec.name.clone()).or_insert(true) &= is_lost;
     }
 }
 

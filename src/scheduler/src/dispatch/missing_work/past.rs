@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::check::Repetition;
 use super::children_in_doubt::ChildrenInDoubt;
 use super::cleared_children::{ClearedChildren, TrimmedChildren};
-use super::hidden_children::{HiddenChildren, is_lost};
+use super::hidden_children::{HiddenChildren, add_recalled, is_lost};
 use super::recorded_times::{FormerTimes, ZONES_APART, had_other_schedule};
 use super::terms::Terms;
 use super::work::Work;
@@ -25,7 +25,8 @@ use crate::model::workflow_run::RepeatFrom;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
-use crate::verdict::recorded::{TimeRecords, results_of};
+use crate::verdict::recalled::Recalled;
+use crate::verdict::recorded::{TimeRecords, recorded_results};
 use crate::verdict::{Accounts, Verdict, may_have_effect};
 
 /// Reads the history: call [`Past::read`] with the answer to each [`Past::next_query`].
@@ -100,6 +101,7 @@ impl Past {
             self.unread.push(job.spec.name.clone());
             self.in_doubt.add_job(&state, job);
             self.add_followers(state.open_of(job));
+            add_recalled(&mut self.followed, &state, job);
         }
         self
     }
@@ -245,11 +247,10 @@ impl Past {
         Work::whole(&self.state, &self.job, &time, &Terms::new(true)).rest.request.zone
     }
 
-    /// Returns the results that the job gives its children for a time; `None` without a success.
+    /// Returns the results that the job gives its children for a time, if a record has its success.
     pub fn results_at(&self, time: Wall) -> Option<Values> {
         let time = self.accounts_with(&Values::new()).ok()?.0.with_records(time, &Values::new());
-        let results = results_of(&time.account, &time.records);
-        time.account.verdict().is_success().then(|| results.unwrap_or_default())
+        recorded_results(&time.account, &time.records)
     }
 
     /// Returns a run with all work of a time, and with all its child jobs.
@@ -319,7 +320,8 @@ impl Past {
     }
 
     pub(crate) fn accounts(&self, params: Values) -> Accounts {
-        Accounts::of(&self.pages, self.state.open_of(&self.job), params)
+        let Self { state, job, pages, .. } = self;
+        Accounts::of(pages, state.open_of(job), params).with(state.recalled(job))
     }
 
     /// Returns whether the schedule has still to run a time that is due.
@@ -358,7 +360,15 @@ impl Past {
         let is_usual = time.records.is_empty() || self.is_for_call(time);
         if account.is_uniform() || account.was_due() || (is_usual && named.is_empty()) {
             work.request().spared = self.spared(account.time, &terms);
-            self.check_cleared(&mut work, account.time, time.records.iter(), &terms);
+            let at = (account.time, account.recalled_regular_run());
+            self.check_cleared(&mut work, at, time.records.iter(), &terms);
+        }
+        if time.records.is_empty()
+            && self.state.cleared_at(&self.job.spec.name) >= Some(account.time)
+        {
+            let own = "the job may have run for this time, because its history was deleted since";
+            let all = [own.to_owned()].into_iter().chain(work.warning.take());
+            work.warning = Some(Vec::from_iter(all).join("; "));
         }
         work.complete().map(Some)
     }
@@ -373,7 +383,7 @@ impl Past {
         terms: &Terms,
     ) -> Result<Option<String>, String> {
         let mut work = Work::default();
-        self.check_cleared(&mut work, time, std::iter::empty(), terms);
+        self.check_cleared(&mut work, (time, None), std::iter::empty(), terms);
         match work.refused_repeats() {
             Some(why) => Err(why),
             None => Ok(work.repeats.pop().map(|it| it.reason).or(work.warning)),
@@ -381,18 +391,19 @@ impl Past {
     }
 
     /// Asks for consent if a child would follow whose history may not cover a time with `records`.
-    /// A time before the whole history only gets a warning, because it may never have run.
+    /// A time before the whole history only gets a warning, because it may never have run, unless
+    /// the state has `recalled` its regular run.
     fn check_cleared<'a>(
         &self,
         work: &mut Work,
-        time: Wall,
+        (time, recalled): (Wall, Option<ExecutionId>),
         records: impl Iterator<Item = &'a Arc<Execution>>,
         terms: &Terms,
     ) {
-        let first = records.min_by_key(|it| (it.claimed_at, it.id)).map(|it| &**it);
+        let first = records.min_by_key(|it| (it.claimed_at, it.id));
+        let first = recalled.map(|run| (time, run)).or(first.map(|it| (it.claimed_at, it.group)));
         let cleared = self.cleared.repetition((time, first), work.spared());
-        let unclear =
-            cleared.or_else(|| self.trimmed_child((time, first?.claimed_at), work.spared()));
+        let unclear = cleared.or_else(|| self.trimmed_child((time, first?.0), work.spared()));
         if work.request().is_without_children {
             return;
         }
@@ -459,6 +470,7 @@ impl Past {
             run,
             if is_alone { &[] } else { pages },
             [execution].into_iter().chain(open),
+            if is_alone { Recalled::default() } else { state.recalled(job) },
         );
         let time = time
             .filter(|it| it.account.verdict() != Verdict::Pending)
@@ -498,7 +510,8 @@ impl Past {
             work.request().spared = self.spared(execution.time(), terms);
             let runs = accounts.runs_for(execution.time());
             let records = runs.iter().flat_map(|it| &it.records).chain([execution]);
-            self.check_cleared(&mut work, execution.time(), records, terms);
+            let at = (execution.time(), account.recalled_regular_run());
+            self.check_cleared(&mut work, at, records, terms);
         } else {
             self.check_lost_children(execution.time(), terms)?;
         }

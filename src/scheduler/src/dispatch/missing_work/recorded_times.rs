@@ -166,7 +166,7 @@ impl Past {
 
     /// Returns whether a run of the job was for this time.
     pub fn has_record(&self, time: Wall) -> bool {
-        !self.accounts(Values::new()).runs_for(time).is_empty()
+        self.accounts(Values::new()).has_run_for(time)
     }
 
     /// Returns the scheduled times that have records, or would have some in a lost cluster, each
@@ -195,7 +195,9 @@ impl Past {
         }
         let (from, to) = self.period;
         let backfills = state.rescheduled_backfills(job).filter(|_| from <= to);
-        for &time in backfills.flat_map(|it| it.times.range(from..=to)) {
+        let recalled = accounts.recalled.spans().flat_map(|(span, _)| self.times_of(span));
+        let recalled = recalled.filter(|it| (from..=to).contains(it));
+        for time in backfills.flat_map(|it| it.times.range(from..=to)).copied().chain(recalled) {
             all.entry(time).or_insert_with(|| zone_at(state, job, time).local(time).date_naive());
         }
         all
@@ -259,7 +261,12 @@ impl FormerTimes {
         recorded.values().for_each(|day| *counts.entry(*day).or_default() += 1);
         let with_effect =
             accounts.runs.iter().filter(|it| it.records.iter().any(|it| may_have_effect(it)));
-        let with_effect = BTreeSet::from_iter(with_effect.map(|it| it.records[0].time()));
+        let mut with_effect = BTreeSet::from_iter(with_effect.map(|it| it.records[0].time()));
+        let recalled = accounts.recalled.spans().map(|(span, _)| span.first);
+        with_effect.extend(recalled.filter(|time| {
+            let account = accounts.at(*time);
+            account.verdict().is_success() || account.run_with_unknown_work().is_some()
+        }));
         let period_of =
             |day: NaiveDate, time| period(&day.to_string(), &zone, time).unwrap_or((time, time));
         let only_time = |(from, to): (Wall, Wall)| {

@@ -20,7 +20,6 @@ use crate::model::workflow_run::{RepeatFrom, StepStatus, WorkflowRun};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::run_command::{Repeat, Rest};
-use crate::time::Wall;
 use crate::verdict::recorded::TimeRecords;
 use crate::verdict::{Missing, MissingPiece};
 
@@ -78,7 +77,7 @@ impl Work {
             let reason = format!("the run for {later} takes its place, by the window of @after");
             work.add_repeat(Repetition::of_run(reason), terms);
         } else if time.records.is_empty()
-            && has_forgotten_work(state, job, time.account.time)
+            && state.past_times_of(&job.spec.name).contains(&time.account.time)
             && !state.may_have_run(job, time)
         {
             let reason = "the job has run for this time, although its history does not show it";
@@ -225,7 +224,7 @@ impl Work {
 
     fn add_nodes(&mut self, state: &State, job: &Job, time: &TimeRecords, terms: &Terms) {
         let whole = || vec![Missing { node: None, is_lost: true }];
-        let missing = missing_nodes(state, job, time).unwrap_or_else(whole);
+        let missing = missing_nodes(job, time).unwrap_or_else(whole);
         let keeps = time.account.has_work_to_keep();
         let is_selected = |it: &Missing| {
             terms.nodes.is_empty() || it.node.as_ref().is_some_and(|it| terms.nodes.contains(it))
@@ -308,35 +307,22 @@ impl Work {
     }
 }
 
-/// Returns whether the state knows that runs may have done work for a time that has no record. It
-/// keeps no success before the first failure of a run, so only a job for one node is sure to have
-/// done nothing.
-fn has_forgotten_work(state: &State, job: &Job, time: Wall) -> bool {
-    let has_one_piece = !job.spec.is_workflow() && node_count(&job.spec.tags) == Some(1);
-    let begun = state.recent_account(&job.spec.name, time).filter(|it| it.last_run().is_some());
-    state.past_times_of(&job.spec.name).contains(&time)
-        || begun.is_some_and(|it| !has_one_piece || it.verdict().is_success())
-}
-
 /// Returns the missing work of a job without steps; `None` if no record tells whose work it is.
-fn missing_nodes(state: &State, job: &Job, time: &TimeRecords) -> Option<Vec<Missing>> {
+fn missing_nodes(job: &Job, time: &TimeRecords) -> Option<Vec<Missing>> {
     let missing = time.account.missing();
     if lacks_first_node(job, time, &missing) || lacks_nodes(time) {
         return None;
     }
     let had_one_node = node_count(&job.spec.tags) == Some(1)
         && time.records.iter().all(|it| it.revision == job.revision);
-    if missing.is_empty() || had_one_node || !time.account.may_lack_nodes() {
-        return Some(missing);
-    }
     // The limits of the history may have deleted other failures of the run.
-    Some(state.whole_account(&job.spec.name, &time.account)?.missing()).filter(|it| !it.is_empty())
+    (missing.is_empty() || had_one_node || !time.account.may_lack_nodes()).then_some(missing)
 }
 
 /// Returns whether `job clear-history` has deleted the results of some nodes of the last run, while
 /// that went on with others.
 fn lacks_nodes(time: &TimeRecords) -> bool {
-    let last = time.account.last_run();
+    let last = time.account.last_run().filter(|it| !time.account.recalls(*it));
     time.records.iter().any(|it| Some(it.group) == last && it.course.lacks_other_nodes)
 }
 
@@ -353,6 +339,7 @@ fn lacks_first_node(job: &Job, time: &TimeRecords, missing: &[Missing]) -> bool 
     };
     let retries = time.records.iter().filter(|it| it.is_retry() && time.account.counts(it));
     retries
+        .filter(|it| !time.account.recalls(it.group))
         .filter(|it| !has_stayed(it) && it.course.after.is_some_and(|id| !kept.contains(&id)))
         .any(|it| it.node.as_ref().map_or(!nodes.is_empty(), |node| nodes.contains(&node.name)))
 }

@@ -10,7 +10,7 @@ use super::Options;
 use super::findings::{Finding, Findings, Piece};
 use super::lifetimes::{EARLIEST, LATEST, Lifetime, Lifetimes};
 use super::result::Verdict;
-use super::runs::{after_reruns, describe};
+use super::runs::{DELETED, after_reruns, describe};
 use super::timetable::Timetable;
 use crate::history::query::Scan;
 use crate::id::ExecutionId;
@@ -74,8 +74,9 @@ impl<'a> JobPeriod<'a> {
         let created = life.created.filter(|at| life.oldest().since >= *at);
         scan.complete_from = scan.complete_from.filter(|at| created <= Some(*at)).max(life.cleared);
         let defaults = life.spec.rules().params.with_defaults(Values::new());
+        let recalled = life.job.as_ref().map(|job| state.recalled(job)).unwrap_or_default();
         let mut verdicts = Self {
-            accounts: Accounts::new(&records.all, scan, defaults),
+            accounts: Accounts::new(&records.all, scan, defaults).with(recalled),
             state,
             lifetimes,
             options,
@@ -106,6 +107,7 @@ impl<'a> JobPeriod<'a> {
             }
         }
         verdicts.add_lost_backfills();
+        verdicts.add_deleted_runs(workflow);
         verdicts.add_regular_runs(workflow);
         verdicts.add_reruns();
         if let Some(from) = scan.reruns_from {
@@ -279,6 +281,20 @@ impl<'a> JobPeriod<'a> {
         }
     }
 
+    /// Adds the verdicts of the regular runs that only the state still has.
+    fn add_deleted_runs(&mut self, workflow: Option<&Workflow>) {
+        for (range @ (time, _), count) in self.accounts.recalled.ranges() {
+            let is_by_hand = workflow.is_some_and(|it| it.by_hand.contains(&time));
+            let is_recorded = self.accounts.runs_for(time).iter().any(|it| it.is_regular_for(time));
+            if is_recorded || (is_by_hand && !self.timetable.has(time)) {
+                continue;
+            }
+            if let Some(verdict) = self.accounts.at(time).regular_verdict() {
+                self.findings.set(range, count, Finding::new(verdict, DELETED));
+            }
+        }
+    }
+
     /// Adds the verdicts of the regular runs that have records.
     fn add_regular_runs(&mut self, workflow: Option<&Workflow>) {
         for run in self.accounts.runs.iter().filter(|run| run.results.is_regular) {
@@ -328,7 +344,13 @@ impl<'a> JobPeriod<'a> {
         let pieces = self.findings.pieces.range(..from).map(|(first, it)| (*first, it.clone()));
         for (first, Piece { last, count, finding }) in pieces.collect::<Vec<_>>() {
             let Finding { verdict, reason, .. } = &*finding;
-            if !verdict.is_success() && !matches!(verdict, Verdict::Pending | Verdict::Unknown) {
+            let is_recalled = || {
+                let mut ranges = self.accounts.recalled.ranges();
+                ranges.any(|((from, to), _)| from <= first && last <= to)
+                    && !self.accounts.at(first).may_lack_reruns
+            };
+            let is_open = matches!(verdict, Verdict::Pending | Verdict::Unknown);
+            if !verdict.is_success() && !is_open && !is_recalled() {
                 let lack = "the history may have deleted a rerun: see history-rows-per-job";
                 let reason = format!("{lack}; before it: {}: {reason}", verdict.as_str());
                 let count = if last < from { count } else { None };
@@ -350,7 +372,7 @@ impl<'a> JobPeriod<'a> {
         let records = |time: Wall| self.accounts.with_records(time, &Values::new());
         let is_active =
             |time: &Wall| !state.gaps().is_empty() && records(*time).has_rerun_in_doubt();
-        let active = BTreeSet::from_iter(self.accounts.rerun_times().filter(is_active));
+        let active = BTreeSet::from_iter(self.accounts.rerun_times().into_iter().filter(is_active));
         let unfinished = state.gaps_of(job).flat_map(|gap| gap.unfinished(&job.spec.name));
         for range in unfinished.chain(active.iter().map(|it| *it..=*it)) {
             let (from, to) = range.into_inner();

@@ -18,6 +18,9 @@ const LATE_AFTER: Duration = Duration::from_secs(60);
 /// The most nodes that a reason names.
 const NAMED_MAX: usize = 5;
 
+/// The reason of a result that only the replicated state still has.
+pub(super) const DELETED: &str = "the history has deleted the record with the reason";
+
 /// Returns the finding for one run alone.
 pub(super) fn describe(run: &RecordedRun, late_after: Option<Duration>) -> Finding {
     let RecordedRun { results, records, delay } = run;
@@ -39,10 +42,13 @@ pub(super) fn describe(run: &RecordedRun, late_after: Option<Duration>) -> Findi
     };
     if let Some(result) = results.decisive() {
         let reason =
-            records.iter().find(|it| it.id == result.execution).map_or("", |it| reason_of(it));
+            records.iter().find(|it| it.id == result.execution).map_or(DELETED, |it| reason_of(it));
         let alike = results.nodes.iter().filter(|it| it.verdict == result.verdict).count();
         finding.reason = match results.nodes.len() {
             1 => reason.to_owned(),
+            all if results.may_lack_nodes() => {
+                format!("on {alike} of at least {all} nodes: {reason}")
+            }
             all => format!("on {alike} of {all} nodes: {reason}"),
         };
     } else if finding.verdict.is_success() {
@@ -76,12 +82,20 @@ pub(super) fn after_reruns(
     let before = format!("before it: {}: {}", regular.verdict.as_str(), regular.reason);
     let counted = || reruns.iter().filter(|run| account.difference(&run.results).is_none());
     let good = counted().rfind(|run| run.results.verdict().is_success());
-    match (verdict, good.or(counted().next_back())) {
+    // The run that has made up for the time need not have a record.
+    let last = counted().next_back().filter(|run| {
+        verdict != Verdict::MadeUp || account.last_run().is_none_or(|it| it <= run.results.id)
+    });
+    match (verdict, good.or(last)) {
         (Verdict::MadeUp, Some(run)) => {
             let (marked_by, how) = decision_in(&run.records[0]).unzip();
             let reason = format!("{}; {before}", how.as_deref().unwrap_or("a later run succeeded"));
             let finished_at = run.records.iter().filter_map(|it| it.finished_at).max();
             Finding { verdict, reason, delay: None, finished_at, marked_by, ..describe(run, None) }
+        }
+        (Verdict::MadeUp, None) => {
+            let how = "a later run or a mark has done its work, and its record is deleted";
+            Finding::new(verdict, format!("{how}; {before}"))
         }
         (Verdict::Pending, _) if regular.verdict != verdict => Finding {
             verdict,

@@ -28,6 +28,13 @@ pub struct ScheduledTime {
     pub(crate) gap: Option<(LogIndex, Wall)>,
 }
 
+impl ScheduledTime {
+    /// Returns whether only the replicated state still knows its runs.
+    pub(crate) fn lacks_records(&self) -> bool {
+        self.records.is_empty() && self.account.has_regular_run()
+    }
+}
+
 /// Adds the times of a job whose verdicts the report lists to `times`, oldest first.
 ///
 /// # Errors

@@ -11,14 +11,16 @@ use crate::codec::encode;
 use crate::dispatch::timing::time_zone_of;
 use crate::id::JobName;
 use crate::model::backfill::{BackfillOptions, BackfillTimes};
+use crate::model::execution::Outcome;
 use crate::model::job::Job;
 use crate::model::options::RunOn;
 use crate::model::rerun::{PlannedRun, PlannedRuns};
+use crate::model::run_values::Values;
 use crate::planning::report::ScheduledTime;
 use crate::state::admission::ReasonKind;
 use crate::time::Wall;
 use crate::verdict::Verdict;
-use crate::verdict::recorded::results_of;
+use crate::verdict::recorded::{recorded_results, results_of};
 
 /// The most runs of one rerun.
 const RUNS_MAX: usize = 10_000;
@@ -164,10 +166,26 @@ impl Draft<'_> {
             return work
                 .block(format!("depends_on_past: its run for {before} has to succeed first"));
         }
+        if let [parent] = &work.job.spec.rules().parents[..]
+            && work.time.lacks_records()
+            && work.job.spec.rules().run_on == RunOn::Success
+        {
+            let Some(inputs) = self.results_of_parent(parent, time) else {
+                return work.block(format!(
+                    "no record has the results of its parent {parent}: use job run --for"
+                ));
+            };
+            run.request.inputs = inputs;
+        }
         let parents = work.job.spec.rules().parents.iter();
         run.awaited = parents.filter(|it| self.planned(it, time).is_some()).cloned().collect();
         run.parents = run.awaited.iter().map(|parent| (parent.clone(), time)).collect();
         Some(run)
+    }
+
+    /// Returns the results that a parent has for its child, if a record has its success.
+    fn results_of_parent(&self, parent: &JobName, time: Wall) -> Option<Values> {
+        self.times.at(parent, time).and_then(|it| recorded_results(&it.account, &it.records))
     }
 
     /// Plans a skipped time of a child. Unless it `is_wanted`, it only follows planned parents.
@@ -245,11 +263,17 @@ impl Draft<'_> {
                 return (time > self.times.now).then_some((Parent::Pending, time));
             };
             let any_end_does = run_on == RunOn::Completion;
-            let had_started = it.records.first().is_some_and(|it| it.started_at.is_some());
+            let had_started = match it.records.first() {
+                Some(first) => first.started_at.is_some(),
+                None => it.account.has_failure(),
+            };
             let meaning = match it.account.verdict() {
                 Verdict::OnTime | Verdict::Late => Parent::NoCause,
                 Verdict::Pending => Parent::Pending,
                 _ if any_end_does && had_started => Parent::NoCause,
+                Verdict::MadeUp if self.results_of_parent(parent, time).is_none() => {
+                    Parent::Unknown
+                }
                 Verdict::MadeUp => Parent::MadeUp,
                 _ if self.planned(parent, time).is_some_and(|it| !it.is_partial) => Parent::Planned,
                 Verdict::Unknown | Verdict::Disabled => Parent::Unknown,
@@ -283,9 +307,13 @@ fn is_intended(time: &ScheduledTime) -> bool {
     matches!(time.account.verdict(), Verdict::Skipped | Verdict::Cancelled) || is_dropped(time)
 }
 
-/// Returns whether the misfire policy has dropped a time in favour of later ones.
+/// Returns whether the misfire policy has dropped a time in favour of later ones, or may have: only
+/// the record tells why a time was missed.
 fn is_dropped(time: &ScheduledTime) -> bool {
-    time.account.verdict() == Verdict::Missed && cause_of(time) == Some(ReasonKind::Superseded)
+    let is_deleted = time.records.first().is_none_or(|it| it.outcome != Outcome::Missed);
+    time.account.verdict() == Verdict::Missed
+        && (cause_of(time) == Some(ReasonKind::Superseded)
+            || (is_deleted && time.account.regular_verdict() == Some(Verdict::Missed)))
 }
 
 /// Returns why the regular run of a time did not start.

@@ -113,7 +113,10 @@ impl Line {
             time: Some(zone.local(at).to_rfc3339_opts(chrono::SecondsFormat::AutoSi, true)),
             at: Some(at),
             reason: time.reason.clone(),
-            job_changed: time.records.first().is_some_and(|it| it.revision != job.revision),
+            job_changed: match time.records.first() {
+                Some(first) => first.revision != job.revision,
+                None => time.account.last_run().is_some_and(|it| it.claim.0 < job.revision.0),
+            },
             ..Self::of_many(job, time.account.verdict(), 1)
         }
     }

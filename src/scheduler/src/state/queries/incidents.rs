@@ -13,6 +13,7 @@ use crate::schedule::is_default_zone;
 use crate::state::State;
 use crate::state::incidents::{Correction, Gap, LostBackfill};
 use crate::time::{TICK, Wall};
+use crate::verdict::Verdict;
 use crate::verdict::recorded::TimeRecords;
 
 impl State {
@@ -150,7 +151,10 @@ impl State {
     pub(crate) fn may_have_run(&self, job: &Job, time: &TimeRecords) -> bool {
         let (at, is_unrecorded) = (time.account.time, !time.account.has_regular_run());
         // Below level 12, an edit during a pause records the times of a gap as missed.
-        let is_missed = || time.records.iter().any(|it| it.outcome == Outcome::Missed);
+        let is_missed = || {
+            time.account.regular_verdict() == Some(Verdict::Missed)
+                || time.records.iter().any(|it| it.outcome == Outcome::Missed)
+        };
         self.gaps_of(job).any(|gap| {
             let is_planned = gap.is_unfinished(&job.spec.name, at);
             // The times of a child or a called job are those of other runs, and can be older.

@@ -11,6 +11,7 @@ use crate::state::State;
 use crate::state::level::Level;
 use crate::time::Wall;
 use crate::verdict::Account;
+use crate::verdict::recalled::Recalled;
 
 impl State {
     /// Returns the executions that wait for a node, oldest first.
@@ -85,10 +86,23 @@ impl State {
         self.alerts.accounts().get(job)?.at(time)
     }
 
-    /// Returns an account of the history with the results that the limits have deleted from it. The
-    /// state has these if the time has failed lately.
-    pub(crate) fn whole_account(&self, job: &JobName, recorded: &Account) -> Option<&Account> {
-        self.recent_account(job, recorded.time).filter(|it| it.has_regular_run_of(recorded))
+    /// Returns what the state knows of a job's times, whichever records the history has deleted.
+    pub(crate) fn recalled(&self, job: &Job) -> Recalled {
+        Recalled::new(job, self.alerts.accounts().get(&job.spec.name).cloned())
+    }
+
+    /// Returns the outcome of a run whose `records` have succeeded, if it is known to have failed
+    /// on a node whose records the history has deleted.
+    #[doc(hidden)]
+    pub fn deleted_failure(&self, records: &[&Execution]) -> Option<Outcome> {
+        let first = records.first().filter(|it| it.course.workflow.is_none())?;
+        let job = self.job(&first.job)?;
+        if let Some(run) = self.recalled(job).run_of(first) {
+            let is_deleted = |id| records.iter().all(|it| it.id != id);
+            return run.decisive().filter(|it| is_deleted(it.execution)).map(|it| it.outcome());
+        }
+        let last = job.last_group.filter(|it| it.id == first.group && it.failed > 0)?;
+        (records.len() < (last.succeeded + last.failed) as usize).then_some(Outcome::Failed)
     }
 
     /// Returns the time of a rerun; `None` for other runs, and at levels that treat all alike.

@@ -139,6 +139,8 @@ fn late_failure_that_outlives_its_rerun_in_the_history_is_unknown() {
         world.finish(rerun, Succeeded);
         world.wall = minute(19);
         world.finish(execution, Failed);
+        assert_eq!(counts(&world.report(10, 10).jobs[0]), "made_up 1");
+        crate::state::tests::forget_accounts(&mut world.state);
         assert_eq!(counts(&world.report(10, 10).jobs[0]), expected);
     }
 }
@@ -155,6 +157,7 @@ fn failure_under_a_fast_clock_that_outlives_its_rerun_is_unknown() {
         world.wall = minute(11);
         world.ask("a", 10, RunRequest::default());
         world.succeed_at([11, 17, 30]);
+        crate::state::tests::forget_accounts(&mut world.state);
         assert_eq!(counts(&world.report(10, 10).jobs[0]), expected);
     }
 }
@@ -248,7 +251,21 @@ fn reruns_do_not_displace_regular_runs_from_the_history() {
     (1..=9).for_each(|at| world.rerun("a", -10 * at, Succeeded));
     assert_eq!(counts(&world.report(1, 30).jobs[0]), "failed 3");
     [10, 20, 20, 20, 20].into_iter().for_each(|at| world.rerun("a", at, Succeeded));
+    assert_eq!(counts(&world.report(1, 30).jobs[0]), "made_up 2, failed 1");
+    crate::state::tests::forget_accounts(&mut world.state);
     assert_eq!(counts(&world.report(1, 30).jobs[0]), "made_up 1, failed 1, unknown 1");
+}
+
+#[test]
+fn missed_time_is_not_missed_again_when_its_account_and_its_rerun_are_deleted() {
+    let mut world = world(json!({ "misfire": "none" }));
+    world.wall = minute(205);
+    world.work(&mut |_| None);
+    (1..=12).for_each(|at| world.rerun("a", at * 10, Succeeded));
+    assert_eq!(counts(&world.report(1, 200).jobs[0]), "made_up 12, missed 8");
+    world.store = World::new(Limits::default()).store;
+    let shown = |at| counts(&world.report(at, at).jobs[0]);
+    assert_eq!([10, 120, 130].map(shown), ["unknown 1", "made_up 1", "missed 1"]);
 }
 
 #[test]

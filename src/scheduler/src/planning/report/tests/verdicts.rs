@@ -125,6 +125,8 @@ fn times_that_the_history_has_dropped_are_unknown() {
     let mut is_first = true;
     world.work(&mut |_| fail_if(std::mem::take(&mut is_first)));
     world.succeed_at([30]);
+    assert_eq!(counts(&world.report(20, 20).jobs[0]), "failed 1");
+    crate::state::tests::forget_accounts(&mut world.state);
     let lines = lines(&world.report(0, 60).jobs[0]);
     assert!(lines[0].starts_with("00:10 unknown: the history no longer reaches"), "{lines:?}");
     assert!(lines[1].starts_with("00:20 unknown: the executions that"), "{lines:?}");
@@ -138,6 +140,8 @@ fn run_is_unknown_if_its_failure_may_have_aged_out() {
     world.wall = minute(60);
     world.work(&mut |it| (it.id != it.group).then_some(Outcome::Failed));
     world.succeed_at([70]);
+    assert_eq!(counts(&world.report(0, 90).jobs[0]), "failed 1");
+    crate::state::tests::forget_accounts(&mut world.state);
     assert_eq!(counts(&world.report(0, 90).jobs[0]), "unknown 1");
 }
 

@@ -156,6 +156,8 @@ fn doubt_about_an_active_run_outlasts_the_limits_of_the_history() {
     cluster.finish(|_| Outcome::Lost);
     cluster.run();
     cluster.succeed("job");
+    assert!(cluster.objection().contains("add --lost"));
+    crate::state::tests::forget_accounts(&mut cluster.bench.state);
     assert!(!cluster.past((time(NIGHT), time(NIGHT))).has_record(time(NIGHT)));
     assert!(cluster.objection().contains("add --lost"));
 }

@@ -100,6 +100,8 @@ fn job_that_takes_the_name_of_a_deleted_one_reruns_only_its_failed_node() {
         cluster.put(json!({}));
         cluster.apply(Command::DeleteJob { name: job_name("job") });
         cluster.rename("new", "job");
+        assert_eq!(cluster.missing(|_| ()).runs[0].nodes, [nodes[1].as_str()]);
+        crate::state::tests::forget_accounts(&mut cluster.bench.state);
         assert_eq!(cluster.missing(|_| ()).total == 0, is_cleared);
         cluster.rerun(|it| it.includes_lost = true);
         assert_eq!(cluster.busy_nodes().len(), if is_cleared { 2 } else { 1 });
@@ -188,7 +190,7 @@ fn time_without_any_record_names_a_child_whose_history_does_not_cover_it() {
     assert_eq!(*plan.runs.times, [at]);
     assert!(plan.notes[&at].contains("job between may have run"), "{:?}", plan.notes);
     let work = past.of_time(at, &Values::new(), &Terms::new(false)).unwrap().unwrap();
-    assert_eq!(work.warning.as_ref(), plan.notes.get(&at));
+    assert!(work.warning.unwrap().ends_with(&plan.notes[&at]));
     past.cleared.deleted_at.insert(job_name("child"), at + MINUTE);
     let plan = past.backfill(options, None, now).unwrap();
     assert!(plan.runs.times.is_empty() && plan.notes[&at].contains("--allow-repeats"));
@@ -205,6 +207,8 @@ fn time_whose_reruns_a_limit_has_deleted_runs_like_lost_work() {
             cluster.repair("run --for", time(NIGHT), true).unwrap();
             cluster.fail("job");
         }
+        assert_eq!(cluster.missing(|_| ()).total, 1);
+        crate::state::tests::forget_accounts(&mut cluster.bench.state);
         assert_eq!(cluster.missing(|_| ()).total, 0);
         assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
         assert!(cluster.refusal(&Terms::new(false)).contains("add --lost"));

@@ -399,6 +399,8 @@ fn failure_that_is_made_up_does_not_run_again_when_the_other_nodes_are_deleted()
     cluster.fail("job");
     cluster.rerun(|_| ());
     cluster.succeed("job");
+    cluster.assert_repaired();
+    crate::state::tests::forget_accounts(&mut cluster.bench.state);
     let plan = cluster.missing(|it| (it.includes_lost, it.allows_repeats) = (true, true));
     assert_eq!((plan.total, shown(&plan)), (0, vec!["Unknown job: whole run".to_owned()]));
 }
@@ -464,9 +466,8 @@ fn run_of_which_only_a_retry_without_a_node_remains_needs_consent() {
 }
 
 #[test]
-fn retry_without_its_first_attempt_names_the_node_only_if_it_has_stayed() {
-    let whole = "Lost job: whole run";
-    for (on, expected) in [("same", "job: on c"), ("other", whole), ("any", whole)] {
+fn retry_without_its_first_attempt_names_the_node_only_while_the_state_knows_it() {
+    for on in ["same", "other", "any"] {
         let job = if on == "same" { for_all_nodes(on) } else { retried_on(on) };
         let mut cluster = night(&[job]);
         let limits = Limits { rows_per_job: 1, ..Limits::default() };
@@ -476,7 +477,9 @@ fn retry_without_its_first_attempt_names_the_node_only_if_it_has_stayed() {
         cluster.end_on("c", Outcome::Failed);
         cluster.pass(MINUTE * 2);
         cluster.fail("job");
-        assert_eq!(shown(&cluster.missing(|_| ())), [expected], "{on}");
+        assert_eq!(shown(&cluster.missing(|_| ())), ["job: on c"], "{on}");
+        crate::state::tests::forget_accounts(&mut cluster.bench.state);
+        assert_eq!(shown(&cluster.missing(|_| ())), ["Lost job: whole run"], "{on}");
     }
 }
 

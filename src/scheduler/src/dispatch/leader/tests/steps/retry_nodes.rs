@@ -176,6 +176,9 @@ fn rerun_needs_consent_if_the_result_of_a_node_was_deleted_during_the_run() {
         cluster.end_on(&nodes[1 - last], deleted);
         cluster.apply(Command::ForgetRuns { name: job_name("job") });
         cluster.fail("job");
+        let known = if deleted == Outcome::Succeeded { &nodes[last..=last] } else { &[] };
+        assert_eq!(cluster.missing(|_| ()).runs[0].nodes, known, "{last} {deleted:?}");
+        crate::state::tests::forget_accounts(&mut cluster.bench.state);
         assert_eq!(cluster.missing(|_| ()).total, 0, "{last} {deleted:?}");
         cluster.rerun(|it| it.includes_lost = true);
         assert_eq!(cluster.busy_nodes().len(), 2, "{last} {deleted:?}");
@@ -190,6 +193,8 @@ fn success_of_one_node_does_not_hide_a_failure_that_was_deleted_during_the_run()
         cluster.end_on(&nodes[failed], Outcome::Failed);
         cluster.apply(Command::ForgetRuns { name: job_name("job") });
         cluster.succeed("job");
+        assert_eq!(cluster.reported("job"), crate::verdict::Verdict::Failed, "{failed}");
+        crate::state::tests::forget_accounts(&mut cluster.bench.state);
         assert_eq!(cluster.reported("job"), crate::verdict::Verdict::Unknown, "{failed}");
     }
 }
@@ -204,6 +209,7 @@ fn deleted_results_need_consent_whatever_number_of_nodes_the_job_has_now() {
         }
         cluster.apply(Command::ForgetRuns { name: job_name("job") });
         cluster.finish(|_| Outcome::Failed);
+        crate::state::tests::forget_accounts(&mut cluster.bench.state);
         assert_eq!(cluster.missing(|_| ()).total, usize::from(ended == 2), "{ended}");
         cluster.put(job("1:1"));
         assert_eq!(cluster.missing(|_| ()).total, usize::from(ended == 2), "{ended}");
