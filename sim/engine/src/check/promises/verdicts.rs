@@ -37,6 +37,8 @@ pub(crate) struct Verdicts {
     /// The latest time from or to which the clock was set. An earlier time can have a run of its
     /// own and also begin a range of missed ones.
     clock_set: Option<Wall>,
+    /// Whether a recovery has left times in doubt, of which only records can say more.
+    has_gap: bool,
 }
 
 /// The scheduled times of a job that have a regular run of their own.
@@ -88,6 +90,7 @@ impl Verdicts {
             jobs: BTreeMap::new(),
             periods: Periods::default(),
             clock_set: None,
+            has_gap: false,
         }
     }
 
@@ -102,6 +105,7 @@ impl Verdicts {
             return;
         }
         self.periods.on_entry((before, after), command);
+        self.has_gap |= after.state.unknown_times().is_some();
         if let Command::Claim(_) = command {
             after
                 .created()
@@ -228,7 +232,8 @@ impl Verdicts {
     }
 
     /// A time is done only if its own work has succeeded, and then stays done. A rerun makes it
-    /// neither on time nor worse. The overview lists it exactly while the report calls it failed.
+    /// neither on time nor worse. The overview lists it exactly while the report calls it failed,
+    /// and the report does so whichever records the history deletes.
     fn check_night(&mut self, judge: &mut Judge, after: &AppliedEntry<'_>, job: &Job, time: Wall) {
         use TimeVerdict::{Failed, Late, Lost, MadeUp, Missed, OnTime};
         let (state, name) = (after.state, &job.spec.name);
@@ -250,16 +255,22 @@ impl Verdicts {
         });
         let is_recent = state.last_stamp().saturating_since(time) < LISTED_FOR;
         let is_settled = !night.is_overtaken && state.open_of(job).all(|it| it.time() != time);
+        let is_bad = matches!(verdict, Failed | Lost | Missed) && is_recent;
+        let is_remembered = is_bad
+            && is_settled
+            && !job.spec.is_child()
+            && !self.has_gap
+            && arrears().all(|it| !it.has_more);
+        let is_forgotten = is_remembered
+            && reported(state, name, time, &BTreeMap::new()).is_some_and(|it| it != verdict);
         let broken = [
             (matches!(verdict, OnTime | Late) && !night.has_own_success, "its own run failed"),
             (verdict == MadeUp && !night.has_later_success, "no run like its own has succeeded"),
             (!is_done && night.is_done, "it was done before"),
             (was_better, "a rerun has made it worse"),
             (!is_done && has_whole_success, "a rerun has succeeded"),
-            (
-                matches!(verdict, Failed | Lost | Missed) && is_recent && !is_listed,
-                "the overview hides it",
-            ),
+            (is_bad && !is_listed, "the overview hides it"),
+            (is_forgotten, "not without its records"),
             (
                 // A range of missed times keeps its first one as a lower bound.
                 is_done
@@ -307,7 +318,7 @@ impl Night {
     }
 }
 
-/// Returns what the report says about a time, from a history that has deleted nothing.
+/// Returns what the report says about a time, from a history that has these `records`.
 fn reported(
     state: &State,
     job: &JobName,
