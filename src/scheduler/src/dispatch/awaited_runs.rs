@@ -64,12 +64,8 @@ pub(super) fn last_unskipped(
     let accounts = accounts_of(state, job, pages);
     let regular = accounts.runs.iter().filter(|it| it.results.is_regular);
     let mut times = BTreeSet::from_iter(regular.map(|it| last_time(&it.records[0])));
-    // The times between an older one and `to` may have succeeded, and lost their records too.
-    let recalled = Vec::from_iter(accounts.recalled.spans().map(|(span, _)| span.last));
-    if !recalled.is_empty() {
-        let last = Schedules::default().before(state, job, to + TICK);
-        times.extend(last.filter(|it| recalled.contains(it)));
-    }
+    let recalled = last_recalled((state, job), (&accounts, pages), to);
+    times.extend(recalled);
     let others = accounts.rerun_times().into_iter();
     times.extend(others.filter(|it| is_for_rerun && accounts.backfilled(*it).is_some()));
     let account = |time| accounts.backfilled(time).unwrap_or_else(|| accounts.at(time));
@@ -81,12 +77,28 @@ pub(super) fn last_unskipped(
         JobStatus::Failed | JobStatus::PartiallyFailed => Verdict::Failed,
     };
     let time = job.status_time;
-    let is_deleted = pages.iter().any(|it| it.scan.complete_from > Some(time));
+    let is_deleted =
+        recalled.is_none() && pages.iter().any(|it| it.scan.complete_from > Some(time));
     match all.find(|it| it.verdict != Verdict::Skipped) {
         Some(it) if it.verdict != Verdict::Unknown || it.time != time => Some(it),
         None if !(is_deleted && (from..=to).contains(&time)) => None,
         Some(_) | None => Some(Awaited { time, verdict: by_status }),
     }
+}
+
+/// Returns the last time up to `to` that the state knows, unless the status of the job may be that
+/// of a later scheduled time. The status of a manual run says nothing about these.
+fn last_recalled(
+    (state, job): (&State, &Job),
+    (accounts, pages): (&Accounts, &[Page]),
+    to: Wall,
+) -> Option<Wall> {
+    let last = accounts.recalled.spans().map(|(span, _)| span.last).filter(|it| *it <= to).max()?;
+    let has_set_status = |it: &Execution| job.last_group.is_some_and(|run| run.id == it.group);
+    let is_last = last >= job.status_time
+        || pages.iter().flat_map(|it| &it.rows).any(|it| it.is_for_now() && has_set_status(it))
+        || Schedules::default().before(state, job, to + TICK) == Some(last);
+    is_last.then_some(last)
 }
 
 /// Returns the time of `job` in a period that a run for the time `own` waits for: the last one up

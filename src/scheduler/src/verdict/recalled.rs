@@ -69,6 +69,12 @@ impl Recalled {
         self.runs_for(record.time()).find(|it| it.has(record))
     }
 
+    /// Returns whether the run of a record has come after the regular run of its time.
+    pub(super) fn follows_regular_run(&self, record: &Execution) -> bool {
+        self.run_of(record).is_some_and(|it| !it.is_regular)
+            && self.runs_for(record.time()).any(|it| it.is_regular && it.id < record.group)
+    }
+
     /// Returns the results of an ended run with those whose records are deleted, if they are known.
     pub(super) fn complete(
         &self,

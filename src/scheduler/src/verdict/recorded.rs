@@ -228,9 +228,13 @@ impl Accounts {
 
     /// Adds what the state knows of the records that the history has deleted.
     pub(crate) fn with(mut self, recalled: Recalled) -> Self {
-        for run in self.runs.iter_mut().filter(|it| it.results.is_incomplete) {
-            if let Some(whole) = recalled.complete(&run.results, &run.records) {
-                run.results = whole;
+        for RecordedRun { results, records, .. } in &mut self.runs {
+            // The oldest record of a child need not be that of its regular run.
+            results.is_regular &= !recalled.follows_regular_run(&records[0]);
+            if results.is_incomplete
+                && let Some(whole) = recalled.complete(results, records)
+            {
+                *results = whole;
             }
         }
         Self { recalled, ..self }

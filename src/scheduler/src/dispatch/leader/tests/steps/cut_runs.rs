@@ -6,6 +6,7 @@ use super::*;
 use crate::dispatch::missing_work::{Past, Terms};
 use crate::id::NodeName;
 use crate::model::access::AccessChange;
+use crate::model::pause_scope::Scope;
 use crate::model::teams::Team;
 use crate::verdict::{MissingPiece, Verdict};
 
@@ -35,6 +36,14 @@ fn displace(cluster: &mut Cluster) {
     let at = time(NIGHT);
     let past = cluster.past((at, at));
     assert!(past.pages.iter().flat_map(|it| &it.rows).all(|it| it.is_for_now()));
+}
+
+fn skip_a_day(cluster: &mut Cluster) {
+    let (scope, reason) = (Scope::Job(job_name("job")), String::new());
+    let pause = ClusterRule::Pause { scope: scope.clone(), reason, allows_edits: true };
+    cluster.apply(Command::Rule(pause));
+    cluster.pass(DAY + MINUTE);
+    cluster.apply(Command::Rule(ClusterRule::Resume { scope }));
 }
 
 /// Ends the run on all nodes, of which only the one at `failed` fails. With `clears`, the history
@@ -199,6 +208,10 @@ fn child_does_not_repeat_its_work_unasked_when_no_record_of_the_night_is_left() 
         // The state lacks the successes that came before the failure.
         assert_eq!(cluster.repair("run --for", time(NIGHT), false).is_some(), is_spared);
         assert!(!cluster.finish(|_| Outcome::Succeeded).contains(&"after".to_owned()));
+        assert_eq!(cluster.reported("after"), Verdict::Failed, "{failed}");
+        if is_spared {
+            assert_eq!(cluster.rerun(|_| ()), ["after: on a"]);
+        }
     }
 }
 
@@ -225,7 +238,8 @@ fn run_for_a_time_warns_after_the_history_was_cleared() {
 
 #[test]
 fn depends_on_past_follows_a_deleted_failure_instead_of_a_later_manual_run() {
-    for is_made_up in [false, true] {
+    let skips = [None, Some(false), Some(true)];
+    for (is_made_up, skips_first) in skips.into_iter().flat_map(|it| [(false, it), (true, it)]) {
         let mut job = daily("job", 13);
         (job["concurrency"], job["depends_on_past"]) = (json!("forbid"), json!(true));
         job["misfire_grace"] = json!("30h");
@@ -236,12 +250,18 @@ fn depends_on_past_follows_a_deleted_failure_instead_of_a_later_manual_run() {
             cluster.rerun(|_| ());
             cluster.succeed("job");
         }
+        if skips_first == Some(true) {
+            skip_a_day(&mut cluster);
+        }
         cluster.pass(MINUTE);
         cluster.run();
         cluster.finish(|_| if is_made_up { Outcome::Failed } else { Outcome::Succeeded });
-        cluster.pass_until("2026-12-25T13:00:00Z");
-        cluster.pass(MINUTE);
-        assert_eq!(cluster.active() == "job", is_made_up);
+        if skips_first == Some(false) {
+            skip_a_day(&mut cluster);
+        }
+        cluster.pass(DAY - MINUTE * 10);
+        (0..12).for_each(|_| cluster.pass(MINUTE));
+        assert_eq!(cluster.active() == "job", is_made_up, "{skips_first:?}");
     }
 }
 

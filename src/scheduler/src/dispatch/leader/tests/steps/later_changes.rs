@@ -207,7 +207,7 @@ fn time_whose_reruns_a_limit_has_deleted_runs_like_lost_work() {
             cluster.repair("run --for", time(NIGHT), true).unwrap();
             cluster.fail("job");
         }
-        assert_eq!(cluster.missing(|_| ()).total, 1);
+        assert_eq!(cluster.missing(|_| ()).total, usize::from(outcome == Outcome::Failed));
         crate::state::tests::forget_accounts(&mut cluster.bench.state);
         assert_eq!(cluster.missing(|_| ()).total, 0);
         assert_eq!(cluster.missing(|it| it.includes_lost = true).total, 1);
