@@ -170,6 +170,9 @@ impl From<Fault> for Detection {
             Fault::RerunMakesNightLate => {
                 by(&["verdicts"]).plan("scenarios/edits_and_listed_repeats").seen_in(CRONCLAVE)
             }
+            Fault::FailureGoesWithRecords => {
+                by(&["verdicts"]).plan("scenarios/careful_repairs").seen_in(CRONCLAVE)
+            }
             Fault::RetryNotInDoubt => {
                 by(&["recovery"]).plan("scenarios/retries_after_a_recovery").seen_in(CRONCLAVE)
             }

@@ -82,6 +82,8 @@ faults! {
         EditedListBeginsAnew = "edited-list-begins-anew",
         /// The start of a rerun counts as that of the regular run.
         RerunMakesNightLate = "rerun-makes-night-late",
+        /// The report forgets a failure when the history deletes its records.
+        FailureGoesWithRecords = "failure-goes-with-records",
         /// A day means the time of the present schedule, and not the one that was recorded.
         NightMovesWithSchedule = "night-moves-with-schedule",
         /// A step calls a new run if a default of the called job has changed.
