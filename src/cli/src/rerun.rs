@@ -24,7 +24,7 @@ const LEFT_OUT_MAX: usize = 20;
 const CAUSES: [(&str, &str); 4] = [
     ("lost", "Lost, and may have had its effect. Check it, then add --lost or mark it as done"),
     ("blocked", "Cannot run now"),
-    ("skipped", "Skipped or cancelled on purpose. To run it, add --skipped"),
+    ("skipped", "Skipped, cancelled or dropped. Add --skipped, or --dropped for the missed times"),
     (
         "unknown",
         "Unknown, and may have run. Use job run --for, job backfill, or after a recovery --lost",

@@ -10,7 +10,7 @@ use cronclave_schedule::values;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list, plain, rows, table, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list, plain, rows, table, text, warn};
 use crate::consent::Consent;
 use crate::local_time::elapsed;
 use crate::run_params::results;
@@ -256,7 +256,9 @@ fn repeat(args: &RepeatArgs, client: &ClusterClient) -> Result<Value, ExitError>
             }
         };
     }
-    let next = answer.good()?.body;
+    let answer = answer.good()?;
+    warn(&json!({ "warning": answer.warning }));
+    let next = answer.body;
     client.show(&next, || {
         let (steps, kept, round) = (planned(&next, "runs"), names(&next, "kept"), &next["round"]);
         let kept = kept.join(", ");

@@ -120,6 +120,53 @@ fn a_child_is_repaired_alone_and_never_gets_an_empty_result() {
 }
 
 #[test]
+fn a_skipped_child_gets_the_results_of_its_parent_and_repeats_nothing() {
+    let nights = Nights::start();
+    let mut fetch = nights.work("fetch", "");
+    fetch["command"] = format!(
+        "echo file=a.csv > ${{CRONCLAVE_RESULT:-/dev/null}}; {}",
+        fetch["command"].as_str().unwrap()
+    )
+    .into();
+    nights.save(&json!({
+        "name": "fetch", "schedule": "@yearly", "executor": "shell", "executor_config": fetch,
+    }));
+    nights.check("job run fetch --for 2024-01-01 --wait 20s", 0, &["fetch"]);
+    let load = nights.work("load", "$CRONCLAVE_IN_FILE");
+    nights.save(&json!({
+        "name": "load", "parents": ["fetch"], "executor": "shell", "executor_config": load,
+    }));
+    let warning = nights.check("job run load --for 2024-01-01", 0, &["load"]);
+    assert!(warning.contains("may lack CRONCLAVE_IN_"), "{warning}");
+
+    let last = || {
+        format!("rerun {} --yes", nights.newest("/v1/jobs/load/executions?_sort=id&_order=DESC"))
+    };
+    nights.set_broken("load", true);
+    nights.check("job run load --for 2023-01-01", 0, &["load"]);
+    nights.set_broken("load", false);
+    nights.check("job backfill fetch --from 2023-01-01 --to 2023-01-01 --yes", 0, &["fetch"]);
+    nights.check(&last(), 0, &["load a.csv"]);
+
+    let skip = || {
+        nights.set_broken("fetch", true);
+        nights.check("job run fetch --for 2025-01-01 --wait 20s", 1, &["fetch"]);
+        nights.set_broken("fetch", false);
+        last()
+    };
+    let rerun = skip();
+    assert!(nights.check(&rerun, 1, &[]).contains("no record has the results"));
+    nights.check("job backfill fetch --from 2025-01-01 --to 2025-01-01 --yes", 0, &["fetch"]);
+    nights.check(&rerun, 0, &["load a.csv"]);
+    let rerun = skip();
+    assert!(nights.check(&rerun, 1, &[]).contains("--allow-repeats"));
+    nights.check(&format!("{rerun} --allow-repeats"), 0, &["load a.csv"]);
+    let warning =
+        nights.check("job run load --for 2025-01-01 --set timeout=1h", 0, &["load a.csv"]);
+    assert!(warning.contains("all work of that time runs again"), "{warning}");
+}
+
+#[test]
 fn times_behind_a_failed_one_are_shown_with_their_cause() {
     let nights = Nights::start();
     nights.set_broken("book", true);

@@ -1,5 +1,6 @@
 //! Tests of runs and reruns after the history of a job or of its child was deleted.
 
+use super::access::Guarded;
 use super::team_moves::{begin_workflow, save_step};
 use super::*;
 
@@ -53,4 +54,21 @@ async fn run_is_not_shown_as_a_success_if_results_of_its_other_nodes_were_delete
         let view = RunView::new(&run, &bench.fake.lock().jobs, &zone);
         assert_eq!(json!(view)["outcome"], expected);
     }
+}
+
+#[tokio::test]
+async fn role_that_cannot_see_the_root_job_needs_consent_for_a_day_too() {
+    let server = Guarded::start().await;
+    let (mut root, mut child) = (job("load"), job("web-a"));
+    (root["schedule"], child["parent_job"]) = (json!("@daily"), json!("load"));
+    let admin = &server.tokens["admin"];
+    for body in [root, child] {
+        assert_eq!(server.call(Method::POST, "/v1/jobs", admin, Some(body)).await.0, 201);
+    }
+    server.call(Method::DELETE, "/v1/jobs/web-a/executions", admin, None).await;
+    let day = Some(json!({ "for": "2020-01-01" }));
+    let (status, answer) =
+        server.call(Method::POST, "/v1/jobs/web-a/run", &server.tokens["web"], day).await;
+    assert_eq!(status, 409, "{answer}");
+    assert!(answer.to_string().contains("its history was deleted"), "{answer}");
 }

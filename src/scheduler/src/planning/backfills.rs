@@ -1,6 +1,6 @@
 //! Finds the scheduled times that a backfill runs: [`plan`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::reruns::LEN_MAX;
@@ -122,6 +122,19 @@ impl Past {
     /// As [`plan`].
     pub fn backfill(
         &self,
+        options: BackfillOptions,
+        begun: Option<&Backfill>,
+        now: Wall,
+    ) -> Result<BackfillPlan, String> {
+        let plan = self.unchecked_backfill(options, begun, now)?;
+        begun.map_or(Ok(()), |begun| self.check_dropped(&plan, begun, now))?;
+        let first = plan.runs.times.first();
+        first.map_or(Ok(()), |it| self.check_order(*it)).map_err(|it| it.to_string())?;
+        Ok(plan)
+    }
+
+    fn unchecked_backfill(
+        &self,
         mut options: BackfillOptions,
         begun: Option<&Backfill>,
         now: Wall,
@@ -168,20 +181,31 @@ impl Past {
         let runs =
             BackfillTimes::new(job.spec.name.clone(), job.revision, options, Arc::new(times));
         let mut plan = BackfillPlan { runs, all, notes: BTreeMap::new() };
-        if begun.is_some() {
+        if let Some(begun) = begun {
+            self.leave_out_overtaken(&mut plan, begun, &accounts);
             self.check_resume(&plan.runs, (&accounts, &former))?;
         }
         // A backfill that has begun has all values in its options, also those that nobody gave.
         let keeps_params =
             |time| begun.map_or(!names_params, |it| it.plan.rests.contains_key(&time));
         self.keep_finished_work(&mut plan, (&accounts, &former), keeps_params);
-        plan.runs
-            .times
-            .iter()
-            .take(1)
-            .try_for_each(|it| self.check_order(*it))
-            .map_err(|it| it.to_string())?;
         Ok(plan)
+    }
+
+    /// Leaves out the times that a run with newer defaults has begun. The backfill keeps the values
+    /// with which it has started, so its own `accounts` do not count that run.
+    fn leave_out_overtaken(&self, plan: &mut BackfillPlan, begun: &Backfill, accounts: &Accounts) {
+        if self.job.revision.0 < begun.id.claim.0 {
+            return;
+        }
+        let present = self.accounts(self.job.spec.rules().params.with_defaults(Values::new()));
+        Arc::make_mut(&mut plan.runs.times).retain(|time| {
+            let run = present.at(*time).last_run().filter(|run| *run > begun.id);
+            let run = run.filter(|run| accounts.at(*time).last_run() < Some(*run));
+            let note = |run| (*time, format!("run {run} has begun it with the present defaults"));
+            plan.notes.extend(run.map(note));
+            run.is_none()
+        });
     }
 
     /// Refuses to go on where a lost cluster may have gone on. Those times would stay left out.
@@ -198,6 +222,27 @@ impl Past {
         let Some(first) = all.next() else { return Ok(()) };
         let more = Some(all.count()).filter(|it| *it > 0).map(|it| format!(" and {it} more times"));
         Err(format!("the run for {first}{}: {}", more.unwrap_or_default(), Work::LOST))
+    }
+
+    /// Refuses to go on if times that were planned would be left out for lack of `--allow-repeats`,
+    /// as after a deletion of a history. They could not be added later.
+    fn check_dropped(
+        &self,
+        rest: &BackfillPlan,
+        begun: &Backfill,
+        now: Wall,
+    ) -> Result<(), String> {
+        let mut dropped = BTreeSet::from_iter(begun.plan.times.iter());
+        dropped.retain(|time| rest.notes.contains_key(time));
+        rest.runs.times.iter().for_each(|time| _ = dropped.remove(time));
+        if dropped.is_empty() || rest.runs.options.allows_repeats {
+            return Ok(());
+        }
+        let mut options = rest.runs.options.clone();
+        options.allows_repeats = true;
+        let allowed = self.unchecked_backfill(options, Some(begun), now)?;
+        let first = allowed.runs.times.iter().find(|time| dropped.contains(time));
+        first.map_or(Ok(()), |time| Err(format!("the run for {time}: {}", rest.notes[time])))
     }
 
     /// Narrows the runs of a plan to their missing work, and leaves out those that lack a consent.
@@ -255,8 +300,10 @@ impl Past {
             Ok(Some(note))
         };
         Arc::make_mut(&mut runs.times).retain(|time| {
+            let records = accounts.with_records(*time, &given);
             let is_new = !accounts.has_run_for(*time)
-                && !accounts.with_records(*time, &given).may_be_damaged(&self.job)
+                && !records.may_be_damaged(&self.job)
+                && self.by_deleted_history(&records).is_none()
                 && self.spared(*time, &terms).is_empty()
                 && self.state.in_doubt_until(&self.job).is_none()
                 && !self.state.past_times_of(&self.job.spec.name).contains(time)

@@ -26,8 +26,8 @@ pub(super) fn names_to_forget<T>(
     gone.into_iter().rev().skip(DELETED_NAMES_KEPT).map(|(_, name)| name.clone()).collect()
 }
 
-/// The entry and the time of the last deletion of a history, with or without its job, by name. The
-/// name of an existing job is never forgotten.
+/// The entry and the time of the last deletion of a history, with or without its job, by name. A
+/// rename takes the history from the old name. The name of an existing job is never forgotten.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ClearedHistories(pub(super) OrdMap<JobName, (LogIndex, Wall)>);
 
@@ -46,9 +46,13 @@ impl ClearedHistories {
         }
     }
 
-    /// Lets the last deletion under the old name of a job count for its new name too.
-    pub(super) fn copy(&mut self, from: &JobName, to: &JobName, jobs: &OrdMap<JobName, Arc<Job>>) {
-        if let Some(deletion) = self.0.get(from).copied() {
+    /// Lets the last deletion under the old name of a job count for its new name too. If the last
+    /// change of the job has taken its history away from that name, the history is back.
+    pub(super) fn copy(&mut self, old: &Job, to: &JobName, jobs: &OrdMap<JobName, Arc<Job>>) {
+        if self.0.get(to).is_some_and(|(index, _)| index.0 == old.revision.0) {
+            self.0.remove(to);
+        }
+        if let Some(deletion) = self.0.get(&old.spec.name).copied() {
             self.note(to, deletion, jobs);
         }
     }

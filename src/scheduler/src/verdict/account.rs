@@ -121,6 +121,11 @@ impl Account {
         self.begun_runs().max()
     }
 
+    /// Returns the runs and marks that count, and that have no failure.
+    pub(super) fn successful_runs(&self) -> impl Iterator<Item = ExecutionId> {
+        self.counted().filter(|run| run.decisive().is_none()).map(|run| run.id)
+    }
+
     pub(super) fn begun_runs(&self) -> impl Iterator<Item = ExecutionId> {
         self.counted().filter(|run| run.has_run).map(|run| run.id)
     }

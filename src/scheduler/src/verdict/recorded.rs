@@ -26,20 +26,24 @@ pub(crate) struct RecordedRun {
     pub(crate) delay: Option<Duration>,
 }
 
+/// Returns the successful records of the run or the mark that gives a parent's results. A called
+/// run comes last, because it has only the results that its caller has asked for.
+fn successes<'a>(account: &Account, records: &'a [Arc<Execution>]) -> Vec<&'a Arc<Execution>> {
+    let is_own = |run| !records.iter().any(|it| it.group == run && is_called(it));
+    let run = account.successful_runs().max_by_key(|run| (is_own(*run), *run));
+    let run = run.or(account.last_run());
+    records.iter().filter(|it| Some(it.group) == run && it.outcome == Outcome::Succeeded).collect()
+}
+
 /// Returns the results that a parent gives to its child: those of a run on one node.
 pub(crate) fn results_of(account: &Account, records: &[Arc<Execution>]) -> Option<Values> {
-    let mark = records.iter().rfind(|it| it.mark().is_some()).map(|it| it.id);
-    let run = mark.or(account.last_run())?;
-    let good = records.iter().filter(|it| it.group == run && it.outcome == Outcome::Succeeded);
-    let [only] = Vec::from_iter(good)[..] else { return None };
+    let [only] = successes(account, records)[..] else { return None };
     only.course.results.as_deref().cloned()
 }
 
 /// Returns the results that a parent has for its child; `None` unless a record has its success.
 pub(crate) fn recorded_results(account: &Account, records: &[Arc<Execution>]) -> Option<Values> {
-    let decides = |it: &Execution| it.mark().is_some() || Some(it.group) == account.last_run();
-    let is_recorded = records.iter().any(|it| decides(it));
-    (account.verdict().is_success() && is_recorded)
+    (account.verdict().is_success() && !successes(account, records).is_empty())
         .then(|| results_of(account, records).unwrap_or_default())
 }
 

@@ -162,7 +162,7 @@ fn left_behind(state: &State, role: &Role, mark: &MarkDone, why: &str) -> Vec<St
     let warning = |job: &JobName| {
         format!(
             "the child job {job} does not follow, because {why}: if it has not run, use \
-             cronclave job run {job} --for {time}"
+             cronclave job run {job} --for {time} --allow-repeats"
         )
     };
     let children = children.filter(|it| role.covers(it) && it.rules().run_on == RunOn::Success);

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, RunOptions, Write};
 use cronclave_jobs::model::backfill::BackfillOptions;
-use cronclave_jobs::model::execution::Execution;
+use cronclave_jobs::model::execution::{Execution, Outcome};
 use cronclave_jobs::model::job::{Concurrency, Job};
+use cronclave_jobs::model::options::RunOn;
 use cronclave_jobs::model::run_values::Values;
 use cronclave_schedule::id::{ExecutionId, JobName};
 use cronclave_scheduler::dispatch::missing_work::{
@@ -28,6 +29,8 @@ use super::report;
 use crate::computing::compute;
 use crate::error::ApiError;
 use crate::{ApiCall, Backend, mismatch};
+
+const NO_INPUTS: &str = "no record has the results of the parent job for this time";
 
 impl From<RepeatError> for ApiError {
     fn from(error: RepeatError) -> Self {
@@ -81,6 +84,20 @@ pub(crate) async fn read_meant(
     let (text, now) = (text.to_owned(), asked.begun);
     let meant = compute(move || past.meant_by(&text, now).map(|time| (past, time)));
     Ok(meant.await.expect("a plan only reads"))
+}
+
+/// Reads the time that the leader would give a child whose root job the caller cannot see.
+async fn read_by_hidden_schedule(
+    asked: &ApiCall,
+    (state, job): (&State, &Job),
+    text: &str,
+) -> Result<Option<(Past, Wall)>, ApiError> {
+    if !asked.caller.role.is_narrow() {
+        return Ok(None);
+    }
+    let whole = asked.whole_state(Consistency::Stale).await?;
+    let Ok(time) = meant_by(&whole, job, text, asked.begun) else { return Ok(None) };
+    Ok(Some((read_time(asked, state, job, time).await?, time)))
 }
 
 /// Reads the work of the jobs after `job` that the caller cannot see, so that none runs twice.
@@ -179,10 +196,25 @@ pub(crate) async fn of_run(
         last if last == execution.group => Arc::clone(execution),
         last => super::run_records::record(asked, &job.spec.name, &last.to_string()).await?,
     };
-    let work = read_time(asked, state, job, execution.time())
-        .await?
-        .of_run(&execution, terms)?
-        .complete()?;
+    let past = read_time(asked, state, job, execution.time()).await?;
+    let mut work = past.of_run(&execution, terms)?.complete()?;
+    // A child can have been skipped, or have run, before its parent had results.
+    if work.rest.request.inputs.is_empty()
+        && execution.caller().is_none()
+        && !execution.is_for_now()
+        && work.rest.round.is_none()
+        && state.level() >= Level::MISSING_WORK
+    {
+        let inputs = read_inputs(asked, (state, job), &past, execution.time()).await?;
+        let is_skipped = execution.outcome == Outcome::Skipped;
+        if inputs.is_none() && is_skipped && job.spec.rules().run_on == RunOn::Success {
+            let (job, time) = (&job.spec.name, execution.time());
+            return Err(ApiError::Conflict(format!(
+                "{NO_INPUTS}: to run without them, use cronclave job run {job} --for {time}"
+            )));
+        }
+        work.rest.request.inputs = inputs.unwrap_or_default();
+    }
     if !work.rest.request.nodes.is_empty() && state.level() < Level::RERUNS {
         let text = "a run on the failed nodes needs version 0.6.0 on all servers";
         return Err(ApiError::Conflict(text.to_owned()));
@@ -209,8 +241,11 @@ pub(crate) async fn plan_time(
         Err(why) if meant_by(state, job, &text, asked.begun).err().as_ref() != Some(&why) => {
             return Err(ApiError::BadRequest(why));
         }
-        // The leader says what is wrong with a time.
-        Err(_) => return Ok(None),
+        Err(_) => match read_by_hidden_schedule(asked, (state, job), &text).await? {
+            Some(meant) => meant,
+            // The leader says what is wrong with a time.
+            None => return Ok(None),
+        },
     };
     keep_time(asked, (state, job), options, time);
     let zone = past.kept_zone(time);
@@ -218,13 +253,11 @@ pub(crate) async fn plan_time(
         let request = &mut Arc::make_mut(options.rest.get_or_insert_default()).request;
         (request.time, request.zone) = (Some(time), zone);
     }
-    let own = past.inputs_at(time);
-    let inputs = read_inputs(asked, (state, job), own, time).await?;
+    let inputs = read_inputs(asked, (state, job), &past, time).await?;
     let notes = plan_work(asked, (state, job), options, (past, time), is_whole).await?;
     let Some(inputs) = inputs else {
-        let text = "no record has the results of the parent job for this time, so the run may \
-                    lack CRONCLAVE_IN_*";
-        return Ok(Some(notes.map_or_else(|| text.to_owned(), |it| format!("{text}; {it}"))));
+        let text = format!("{NO_INPUTS}, so the run may lack CRONCLAVE_IN_*");
+        return Ok(Some(notes.map_or_else(|| text.clone(), |it| format!("{text}; {it}"))));
     };
     if !inputs.is_empty() && state.level() >= Level::MISSING_WORK {
         let request = &mut Arc::make_mut(options.rest.get_or_insert_default()).request;
@@ -233,25 +266,35 @@ pub(crate) async fn plan_time(
     Ok(notes)
 }
 
-/// Returns the results that a job gets from its parent for a time: its `own` from before, or
+/// Returns the results that a job gets from its parent for a time: those in its `own` records, or
 /// else those in the record of the parent. `None` if they are unknown.
 async fn read_inputs(
     asked: &ApiCall,
     (state, job): (&State, &Job),
-    own: Option<Values>,
+    own: &Past,
     time: Wall,
 ) -> Result<Option<Values>, ApiError> {
     let [parent] = &job.spec.rules().parents[..] else { return Ok(Some(Values::new())) };
-    if own.is_some() {
-        return Ok(own);
+    if let Some(inputs) = own.inputs_at(time) {
+        return Ok(Some(inputs));
     }
-    match state.job(parent).filter(|_| !state.hides(&asked.caller.role, parent)) {
-        Some(parent) if parent.spec.is_workflow() => Ok(Some(Values::new())),
-        Some(parent) => {
-            Ok(read_pages(asked, Past::new(state, parent, (time, time))).await?.results_at(time))
-        }
-        None => Ok(None),
+    if job.spec.rules().run_on == RunOn::Failure {
+        return Ok(Some(Values::new()));
     }
+    let parent = match state.job(parent).filter(|_| !state.hides(&asked.caller.role, parent)) {
+        Some(parent) if parent.spec.is_workflow() => return Ok(Some(Values::new())),
+        Some(parent) => read_pages(asked, Past::new(state, parent, (time, time))).await?,
+        None => return Ok(None),
+    };
+    // A run is asked for results only if children follow it.
+    let has_had_child = |it: &Arc<Execution>| {
+        it.time() == time
+            && it.outcome == Outcome::Succeeded
+            && it.caller().is_none()
+            && (job.revision.0 < it.id.claim.0 || own.has_record(time))
+    };
+    let was_asked = parent.pages.iter().flat_map(|it| &it.rows).any(has_had_child);
+    Ok(parent.results_at(time).filter(|it| was_asked || !it.is_empty()))
 }
 
 /// Checks a run for a recorded time, and narrows it to its missing work unless it `is_whole`.
@@ -263,17 +306,16 @@ async fn plan_work(
     is_whole: bool,
 ) -> Result<Option<String>, ApiError> {
     let is_forced = asked.params.flag("force");
-    // Other settings make other work, which the records of this time say nothing about.
-    if options.settings.is_some() {
-        return Ok(None);
-    }
+    // A run with other settings continues nothing, and does not have to wait for the usual one.
+    let has_settings = options.settings.is_some();
+    let is_whole = is_whole || has_settings;
     if !is_forced && !is_whole {
         past.check_order(time)?;
     }
     let (given, terms) = (options.params.clone(), terms_of(asked));
     options.spares_lost = !terms.includes_lost;
     let is_named = asked.params.flag("whole");
-    let passes_active = is_forced || job.spec.concurrency == Concurrency::Replace;
+    let passes_active = is_forced || has_settings || job.spec.concurrency == Concurrency::Replace;
     let planned = compute(move || {
         let work = if is_named { Ok(None) } else { past.of_time(time, &given, &terms) };
         match past.whole(time, &given, &terms) {
@@ -315,9 +357,12 @@ async fn plan_work(
     ];
     let notes = Vec::from_iter(notes.into_iter().flatten()).join("; ");
     narrow(state, options, work);
-    // It travels in a header.
-    let notes = notes.replace(|it: char| !(' '..='~').contains(&it), "?");
-    Ok((!notes.is_empty()).then(|| format!("{notes}. To run all of it: --whole")))
+    Ok((!notes.is_empty()).then(|| for_header(&format!("{notes}. To run all of it: --whole"))))
+}
+
+/// Returns a warning with only the characters that a header can have.
+pub(crate) fn for_header(warning: &str) -> String {
+    warning.replace(|it: char| !(' '..='~').contains(&it), "?")
 }
 
 /// Returns the warning for a time that is done, and so runs again with all child jobs. If these

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use cronclave_core::node::request::Write;
 use cronclave_jobs::model::access::{Credential, Rank};
 use cronclave_jobs::model::execution::Execution;
@@ -30,12 +30,12 @@ use super::run_options::for_rest;
 use super::run_records::{self, Run};
 use super::run_view::RunView;
 use super::{former_teams, missing_work, survivors, waits};
-use crate::ApiCall;
 use crate::api::access::selection;
 use crate::api::jobs::job_in_path::{find, named};
 use crate::computing::compute;
 use crate::error::{ApiError, rejected};
 use crate::query::invalid;
+use crate::{ApiCall, X_WARNING};
 
 /// Number of runs in a list by default.
 const RUNS_USUAL: usize = 20;
@@ -267,8 +267,11 @@ pub(crate) async fn begin_round(
             former_teams::check_steps(asked, job, (&execution, &next.round)).await?;
         }
         let mut answer = RepeatView::new(job, &execution, &work, dry_run);
+        let warning = work.warning.as_deref().map(|it| [(X_WARNING, missing_work::for_header(it))]);
         let write = match work.rest.round.take() {
-            _ if dry_run => return Ok(asked.answer(StatusCode::OK, &answer)),
+            _ if dry_run => {
+                return Ok((warning, asked.answer(StatusCode::OK, &answer)).into_response());
+            }
             Some(repeat) => Write::Run(Box::new(RunCommand::Repeat(repeat))),
             None => Write::RunAs(
                 name.clone(),
@@ -284,7 +287,7 @@ pub(crate) async fn begin_round(
             }
         }
         match claim.and_then(Result::err).or(refusal(&applied)) {
-            None => return Ok(asked.answer(StatusCode::OK, &answer)),
+            None => return Ok((warning, asked.answer(StatusCode::OK, &answer)).into_response()),
             Some(Reject::Changed | Reject::StaleRevision(_)) => {}
             Some(reject) => return Err(rejected(name, reject)),
         }

@@ -139,6 +139,7 @@ impl Given {
             Some(earlier) if asked.params.flag("failed_nodes") => {
                 let terms = missing_work::terms_of(asked);
                 let work = missing_work::of_run(asked, (state, job), earlier, &terms).await?;
+                warning = work.warning.as_deref().map(missing_work::for_header).or(warning);
                 missing_work::continue_run(asked, (state, job), (earlier, work), &mut options);
             }
             _ if !options.time.is_empty() => {

@@ -17,7 +17,7 @@ use crate::dispatch::timing::Schedules;
 use crate::history::query::{Page, Select};
 use crate::id::{ExecutionId, JobName};
 use crate::model::access::Role;
-use crate::model::execution::{Execution, Outcome};
+use crate::model::execution::{Execution, Outcome, Trigger};
 use crate::model::job::Job;
 use crate::model::options::RunOn;
 use crate::model::run_values::Values;
@@ -26,7 +26,7 @@ use crate::state::State;
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 use crate::verdict::recalled::Recalled;
-use crate::verdict::recorded::{TimeRecords, recorded_results};
+use crate::verdict::recorded::{TimeRecords, is_called, recorded_results};
 use crate::verdict::{Accounts, Verdict, may_have_effect};
 
 /// Reads the history: call [`Past::read`] with the answer to each [`Past::next_query`].
@@ -352,8 +352,11 @@ impl Past {
             work.check_own_day((&self.state, &self.job), time, &terms);
         }
         let overlap = time.records.is_empty().then(|| former.overlap(self, account.time)).flatten();
-        for unclear in overlap.into_iter().chain(self.by_other_defaults(time, named)) {
+        for unclear in overlap.into_iter().chain(self.by_deleted_history(time)) {
             work.add_repeat(unclear, &terms);
+        }
+        if !self.is_for_call(time) {
+            work.check_other_defaults(&self.job, time, named, &terms);
         }
         work.request().is_without_children = false;
         // The children of a run with other values have done other work.
@@ -363,14 +366,41 @@ impl Past {
             let at = (account.time, account.recalled_regular_run());
             self.check_cleared(&mut work, at, time.records.iter(), &terms);
         }
-        if time.records.is_empty()
-            && self.state.cleared_at(&self.job.spec.name) >= Some(account.time)
-        {
-            let own = "the job may have run for this time, because its history was deleted since";
-            let all = [own.to_owned()].into_iter().chain(work.warning.take());
-            work.warning = Some(Vec::from_iter(all).join("; "));
-        }
+        self.warn_of_joins(&mut work, account.time);
         work.complete().map(Some)
+    }
+
+    /// Names a skipped job that waits for this child and for another branch from the same root job.
+    /// The cluster matches such parents only within the newest run of their root job.
+    fn warn_of_joins(&self, work: &mut Work, time: Wall) {
+        let (state, own) = (&self.state, &self.job.spec.name);
+        let mut roots = state.firsts_of(own).to_vec();
+        roots.retain(|root| root != own && state.newest_run(root).1 != Some(time));
+        if roots.is_empty() {
+            return;
+        }
+        let branch = BTreeSet::from_iter(state.with_descendants(std::iter::once(own)));
+        let is_beside = |parent: &JobName| {
+            !branch.contains(parent) && state.firsts_of(parent).iter().any(|it| roots.contains(it))
+        };
+        let join = branch
+            .iter()
+            .filter(|it| *it != own)
+            .filter_map(|it| state.job(it))
+            .map(|it| &it.spec)
+            .find(|spec| {
+                spec.rules().run_on == RunOn::Success
+                    && spec.rules().parents.iter().any(is_beside)
+                    && self.is_blocked(&spec.name, time)
+            });
+        let warning = join.map(|it| {
+            let name = &it.name;
+            format!(
+                "the job {name} has other parents too, so it does not follow for an earlier time: \
+                 afterwards, use cronclave job run {name} --for {time}"
+            )
+        });
+        work.warning = work.warning.take().into_iter().chain(warning).reduce(|a, b| a + "; " + &b);
     }
 
     /// Returns the warning about the children that follow a time without any record.
@@ -429,22 +459,35 @@ impl Past {
         Some(Repetition::of_run(format!("{child} may have run, because {why}")))
     }
 
-    /// A time without a regular run gets the present defaults. A record has only the values of its
-    /// run, so after an edit it does not say whether other values were the defaults of that day.
-    fn by_other_defaults(&self, time: &TimeRecords, named: &Values) -> Option<Repetition> {
-        let had_named = |it: &Execution| {
-            let params = it.course.request.iter().flat_map(|it| &it.params);
-            params.into_iter().all(|(name, own)| named.get(name).is_none_or(|it| it == own))
+    /// Returns the repetition if the job's own history was deleted after a time had come, and
+    /// neither the schedule nor a run of its own has taken up that time since. A call does not say
+    /// what the schedule has done.
+    pub(crate) fn by_deleted_history(&self, time: &TimeRecords) -> Option<Repetition> {
+        let TimeRecords { account, records, .. } = time;
+        let has_taken_up = |it: &Execution| {
+            let has_begun = it.node.is_some() || it.course.workflow.is_some();
+            let is_own = !is_called(it) || self.is_for_call(time);
+            it.trigger == Trigger::Schedule || (has_begun && is_own && account.counts(it))
         };
-        let mut others = time.records.iter().filter(|it| {
-            it.revision != self.job.revision && it.course.with.is_none() && !it.follows_variant()
-        });
-        let run =
-            others.find(|it| !time.account.counts(it) && may_have_effect(it) && had_named(it))?;
-        let reason =
-            format!("the record cannot tell whether run {} had the defaults of its day", run.group);
-        let has_recorded_values = time.account.has_regular_run() || self.is_for_call(time);
-        (!has_recorded_values).then(|| Repetition::of_run(reason))
+        let is_known =
+            account.recalled_regular_run().is_some() || records.iter().any(|it| has_taken_up(it));
+        let reason = "the job may have run, because its history was deleted since";
+        (!is_known && self.state.cleared_at(&self.job.spec.name) >= Some(account.time))
+            .then(|| Repetition::of_run(reason.to_owned()))
+    }
+
+    /// Checks the rerun of a skipped or missed run against all runs for its time. Nobody has
+    /// decided yet that it may repeat what an earlier one has done.
+    fn check_earlier_runs(&self, work: &mut Work, time: &TimeRecords, terms: &Terms) {
+        if time.account.verdict().is_success() {
+            return work.add_repeat(Repetition::of_run("its time is done".to_owned()), terms);
+        }
+        if time.account.last_run().is_some() {
+            work.check(&self.state, &self.job, time, terms);
+        }
+        work.check_own_day((&self.state, &self.job), time, terms);
+        work.check_other_defaults(&self.job, time, &Values::new(), terms);
+        self.by_deleted_history(time).into_iter().for_each(|it| work.add_repeat(it, terms));
     }
 
     /// Returns the work that the run of `execution` has left, as far as no later run has done it.
@@ -492,10 +535,14 @@ impl Past {
         if has_steps && work.rest.round.is_none() {
             return refuse("the job has no steps now");
         }
+        let has_begun = time.account.last_run().is_some();
         let accounts = self.accounts(time.account.params);
         let account = accounts.at(execution.time());
         if !insists {
             let mut recorded = accounts.with_records(execution.time(), &Values::new());
+            if !has_begun && !execution.is_for_now() && account.counts(execution) {
+                self.check_earlier_runs(&mut work, &recorded, terms);
+            }
             recorded.records.push(Arc::clone(execution));
             work.check_damage(job, &recorded, terms);
         }
@@ -514,6 +561,9 @@ impl Past {
             self.check_cleared(&mut work, at, records, terms);
         } else {
             self.check_lost_children(execution.time(), terms)?;
+        }
+        if work.rest.round.is_none() && !execution.is_for_now() {
+            self.warn_of_joins(&mut work, execution.time());
         }
         Ok(work)
     }

@@ -5,6 +5,7 @@ use super::times::Times;
 use crate::dispatch::missing_work::{Repetition, Terms, Work};
 use crate::model::job::Job;
 use crate::model::rerun::PlannedRun;
+use crate::model::run_values::Values;
 use crate::planning::report::ScheduledTime;
 use crate::verdict::recorded::TimeRecords;
 
@@ -41,6 +42,10 @@ impl Entry<'_> {
         let mut work = work.map_or_else(|why| self.block(why.to_string()), Some)?;
         work.check_damage(self.job, &time, &terms);
         work.check_own_day((state, self.job), &time, &terms);
+        // Without a regular run, a rerun continues a backfill, and has the values of that.
+        if time.account.has_regular_run() {
+            work.check_other_defaults(self.job, &time, &Values::new(), &terms);
+        }
         work.rest.request.is_by_present_schedule |= self.times.is_of_lost_backfill(self.time);
         let absent = Line { reason: Work::ABSENT.to_owned(), ..self.line.about(&work.absent) };
         let others = [(LeftOut::Lost, self.line.about(&work.lost)), (LeftOut::Blocked, absent)];

@@ -59,6 +59,7 @@ impl State {
         let is_outdated = |at: LogIndex| {
             let (jobs, times) = (slice::from_ref(&plan.job), plan.times.iter().copied());
             self.flows.is_amended(&plan.job, at)
+                || self.is_cleared_after(&plan.job, at)
                 || (plan.options.has_children && self.has_changed_children(jobs, times, at))
         };
         if job.revision != plan.revision {

@@ -231,7 +231,7 @@ impl State {
     }
 
     /// Returns the newest run of a first job that has ended, with its time if that is known.
-    pub(super) fn newest_run(&self, first: &JobName) -> (ExecutionId, Option<Wall>) {
+    pub(crate) fn newest_run(&self, first: &JobName) -> (ExecutionId, Option<Wall>) {
         if let Some((run, time)) = self.flows.newest_runs().get(first) {
             return (*run, Some(*time));
         }

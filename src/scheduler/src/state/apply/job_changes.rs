@@ -237,7 +237,7 @@ impl State {
     }
 
     /// Notes that this entry deletes the history under a name.
-    fn note_cleared(&mut self, turn: &Turn, name: &JobName) {
+    pub(super) fn note_cleared(&mut self, turn: &Turn, name: &JobName) {
         if self.level >= Level::CLEARED_HISTORIES {
             self.incidents.cleared.note(name, (turn.index, turn.stamp), self.catalog.jobs());
         }

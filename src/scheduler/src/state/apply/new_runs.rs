@@ -114,6 +114,7 @@ impl State {
                 |it: &Arc<Execution>| it.id.claim > read_at && Some(it.time()) == rest.request.time;
             let is_amended = self.flows.is_amended_at(&claim.job, rest.request.time, read_at);
             if is_amended
+                || self.is_cleared_after(&claim.job, read_at)
                 || self.open_of(job).any(is_rival)
                 || self.has_changed_children(
                     slice::from_ref(&claim.job),

@@ -73,7 +73,8 @@ impl State {
         self.remove_job(turn, from);
         self.writes.set_source(to, &text);
         self.store_job(turn, Arc::new(job.clone()));
-        self.incidents.cleared.copy(from, to, self.catalog.jobs());
+        self.incidents.cleared.copy(&old, to, self.catalog.jobs());
+        self.note_cleared(turn, from);
         for child in children {
             let mut rules = child.spec.rules().clone();
             rules.parents.iter_mut().for_each(|parent| rename.name(parent));

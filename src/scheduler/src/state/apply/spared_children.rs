@@ -45,7 +45,7 @@ impl State {
         later.iter().filter_map(|it| self.job(it)).any(|job| {
             let name = &job.spec.name;
             job.revision.0 > read_at.0
-                || self.incidents.cleared.0.get(name).is_some_and(|it| it.0 > read_at)
+                || self.is_cleared_after(name, read_at)
                 || (is_amended && self.flows.is_amended(name, read_at))
                 || self.open_of(job).any(has_begun)
         })

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::id::JobName;
+use crate::id::{JobName, LogIndex};
 use crate::model::execution::{Execution, Outcome};
 use crate::model::job::{Job, JobSpec};
 use crate::model::lineage::Purpose;
@@ -54,6 +54,12 @@ impl State {
     /// Returns when a history under one of the names of a job was last deleted, from level 12 on.
     pub(crate) fn cleared_at(&self, job: &JobName) -> Option<Wall> {
         self.incidents.cleared.0.get(job).map(|(_, at)| *at)
+    }
+
+    /// Returns whether the history of a job was deleted after the entry `read_at`. A plan from that
+    /// entry may have found no records, and has not asked for the consent that this needs.
+    pub(crate) fn is_cleared_after(&self, job: &JobName, read_at: LogIndex) -> bool {
+        self.incidents.cleared.0.get(job).is_some_and(|(index, _)| *index > read_at)
     }
 
     /// Returns the last corrections of a wrong date, the oldest first.

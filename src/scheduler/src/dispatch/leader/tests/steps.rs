@@ -191,6 +191,11 @@ impl Cluster {
     }
 
     fn ask_for(&mut self, asked: &Value, rest: Option<Arc<Rest>>) -> Rows {
+        self.try_ask_for(asked, rest).unwrap()
+    }
+
+    #[expect(clippy::unwrap_in_result, reason = "the error is that of the command")]
+    fn try_ask_for(&mut self, asked: &Value, rest: Option<Arc<Rest>>) -> Result<Rows, Reject> {
         let (job, now) = (self.job(), self.bench.now.wall);
         let given = asked.get("params").map(values).unwrap_or_default();
         let meant =
@@ -211,7 +216,7 @@ impl Cluster {
             rest,
         }));
         let Applied::Claimed(rows) = self.apply(Command::Claim(vec![claim])) else { panic!() };
-        rows[0].unwrap()
+        rows[0]
     }
 
     fn run(&mut self) -> ExecutionId {

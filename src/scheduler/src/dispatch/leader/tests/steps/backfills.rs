@@ -225,7 +225,39 @@ fn run_of_a_deleted_job_takes_no_day_from_the_backfill_of_its_successor() {
     cluster.backfill("2026-10-02", "2026-10-02", BackfillOptions::default()).unwrap();
     cluster.apply(Command::DeleteJob { name: job_name("job") });
     cluster.put(daily("allow"));
-    cluster.backfill("2026-10-01", "2026-10-02", BackfillOptions::default()).unwrap();
+    let options = changed!(BackfillOptions::default(), allows_repeats = true);
+    cluster.backfill("2026-10-01", "2026-10-02", options).unwrap();
     cluster.succeed("job job");
     assert_eq!(cluster.variable("job", "DATE"), "2026-10-02");
+}
+
+#[test]
+fn resume_leaves_out_a_time_that_has_run_with_a_new_default() {
+    let mut job = daily("allow");
+    job["params"] = json!({ "mode": "old" });
+    let mut cluster = Cluster::new(job.clone());
+    cluster.backfill("2026-10-01", "2026-10-03", BackfillOptions::default()).unwrap();
+    job["params"]["mode"] = json!("new");
+    cluster.put(job);
+    cluster.succeed("job");
+    cluster.ask(&json!({ "for": "2026-10-02" }));
+    cluster.succeed("job");
+    cluster.resume();
+    assert_eq!(cluster.variable("job", "DATE"), "2026-10-03");
+}
+
+#[test]
+fn resume_asks_for_consent_if_the_history_was_deleted_meanwhile() {
+    let mut cluster = Cluster::new(daily("allow"));
+    cluster.backfill("2026-10-01", "2026-10-03", BackfillOptions::default()).unwrap();
+    cluster.change(BackfillChange::Pause).unwrap();
+    cluster.succeed("job");
+    cluster.apply(Command::ForgetRuns { name: job_name("job") });
+    let (backfill, now) = (cluster.progress(), cluster.bench.now.wall);
+    let rest = |allows_repeats| {
+        let options = changed!(backfill.plan.options.clone(), allows_repeats = allows_repeats);
+        cluster.past((options.from, options.to)).backfill(options, Some(&backfill), now)
+    };
+    assert!(rest(false).unwrap_err().contains("add --allow-repeats"));
+    assert_eq!(rest(true).unwrap().runs.times.len(), 2);
 }

@@ -6,8 +6,10 @@ use super::*;
 use crate::dispatch::missing_work::{Past, Terms};
 use crate::id::NodeName;
 use crate::model::access::AccessChange;
+use crate::model::backfill::BackfillOptions;
 use crate::model::pause_scope::Scope;
 use crate::model::teams::Team;
+use crate::planning::reruns::Selection;
 use crate::verdict::{MissingPiece, Verdict};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -227,13 +229,97 @@ fn failed_reruns_that_fill_the_history_leave_the_time_failed() {
 }
 
 #[test]
-fn run_for_a_time_warns_after_the_history_was_cleared() {
-    let mut cluster = night(&[daily("job", 13)]);
-    cluster.fail("job");
+fn time_needs_consent_once_after_the_history_was_deleted() {
+    let name = || job_name("job");
+    for command in ["backfill", "run --for"] {
+        for deletion in [Command::ForgetRuns { name: name() }, Command::DeleteJob { name: name() }]
+        {
+            let (job, case) =
+                (json!({ "schedule": "0 13 * * *" }), format!("{command} {deletion}"));
+            let mut cluster = night(std::slice::from_ref(&job));
+            end_run(&mut cluster, Some(0), false);
+            cluster.apply(deletion);
+            cluster.put(job);
+            cluster.repair(command, time(NIGHT), true);
+            assert_eq!(cluster.active(), "", "{case}");
+            cluster.repair_with(command, time(NIGHT), &Terms::new(false).with_repeats(true));
+            assert_eq!(cluster.busy_nodes().len(), 3, "{case}");
+            end_run(&mut cluster, Some(1), false);
+            cluster.repair(command, time(NIGHT), false).expect(&case);
+            assert_eq!(cluster.busy_nodes(), ["b"], "{case}");
+        }
+    }
+}
+
+#[test]
+fn call_after_the_history_was_deleted_does_not_stand_for_the_regular_run() {
+    let call = json!({ "name": "call", "executor": "job", "executor_config": { "job": "job" } });
+    let mut caller = daily("caller", 13);
+    caller["steps"] = json!([{ "name": "first" }, call]);
+    caller["steps"][1]["parents"] = json!(["first"]);
+    let mut cluster = night(&[daily("job", 13), caller]);
+    cluster.succeed("job");
     cluster.apply(Command::ForgetRuns { name: job_name("job") });
-    let at = time(NIGHT);
-    let work = cluster.past((at, at)).of_time(at, &Values::new(), &Terms::new(false));
-    assert!(work.unwrap().unwrap().warning.unwrap().contains("its history was deleted"));
+    cluster.succeed("first");
+    cluster.fail("job");
+    assert_eq!(cluster.repair("run --for", time(NIGHT), true), None);
+    cluster.repair_with("run --for", time(NIGHT), &Terms::new(false).with_repeats(true)).unwrap();
+}
+
+#[test]
+fn plan_is_outdated_if_the_history_was_deleted_while_it_was_read() {
+    let (mut cluster, at) = (night(&[daily("job", 13)]), time(NIGHT));
+    cluster.succeed("job");
+    let before = Past::new(&cluster.bench.state, &cluster.job(), (at, at));
+    cluster.apply(Command::ForgetRuns { name: job_name("job") });
+    let past = cluster.read(before);
+    let options = changed!(BackfillOptions::default(), from = at, to = at);
+    let plan = past.backfill(options, None, cluster.bench.now.wall).unwrap();
+    assert_eq!(cluster.command(RunCommand::Backfill(plan.runs)), Err(Reject::Changed));
+    let work = past.of_time(at, &Values::new(), &Terms::new(false)).unwrap().unwrap();
+    assert_eq!(cluster.try_ask_for(&json!({}), Some(Arc::new(work.rest))), Err(Reject::Changed));
+}
+
+#[test]
+fn time_that_is_missed_after_the_history_was_deleted_needs_no_consent() {
+    let mut cluster = Cluster::new(daily("job", 13));
+    cluster.bench.pass(DAY / 2);
+    cluster.apply(Command::ForgetRuns { name: job_name("job") });
+    cluster.pass(MINUTE);
+    assert_eq!(cluster.reported("job"), Verdict::Missed);
+    cluster.repair("run --for", time(NIGHT), false).unwrap();
+    assert_eq!(cluster.active(), "job");
+}
+
+#[test]
+fn parent_has_no_results_if_only_its_failure_has_a_record() {
+    for is_marked in [true, false] {
+        let mut cluster = night(&[daily("job", 13)]);
+        cluster.fail("job");
+        let (at, mark) = (time(NIGHT), cluster.mark_of("job").unwrap());
+        let rerun = RunCommand::Rerun(cluster.planner(Selection::new(at, at)).finish().command);
+        unrecorded(&mut cluster, |it| {
+            it.command(if is_marked { mark } else { rerun }).unwrap();
+            it.finish(|_| Outcome::Succeeded);
+        });
+        assert_eq!(cluster.reported("job"), Verdict::MadeUp, "{is_marked}");
+        assert_eq!(cluster.past((at, at)).results_at(at), None, "{is_marked}");
+    }
+}
+
+#[test]
+fn parent_has_the_results_of_its_newest_success() {
+    let (mut cluster, at) = (night(&[daily("job", 13)]), time(NIGHT));
+    let results = |cluster: &Cluster| cluster.past((at, at)).results_at(at);
+    cluster.fail("job");
+    cluster.command(cluster.mark_of("job").unwrap()).unwrap();
+    assert_eq!(results(&cluster), Some(Values::new()));
+    cluster.ask(&json!({ "for": NIGHT }));
+    cluster.give("job", json!({ "dir": "7" }));
+    assert_eq!(results(&cluster), Some(values(&json!({ "dir": "7" }))));
+    cluster.ask(&json!({ "for": NIGHT }));
+    cluster.fail("job");
+    assert_eq!(results(&cluster), Some(values(&json!({ "dir": "7" }))));
 }
 
 #[test]

@@ -111,6 +111,23 @@ fn job_that_has_run_before_its_restore_keeps_its_records_and_gets_a_warning() {
 }
 
 #[test]
+fn job_that_comes_back_under_a_former_name_needs_consent_unless_it_brings_its_history() {
+    for is_deleted in [true, false] {
+        let mut cluster = Cluster::new(daily("job", 13));
+        cluster.pass(HOUR + MINUTE);
+        cluster.rename_to("job", "new");
+        if is_deleted {
+            cluster.apply(Command::DeleteJob { name: job_name("new") });
+            cluster.put(daily("job", 13));
+        } else {
+            cluster.rename_to("new", "job");
+        }
+        let started = cluster.repair("run --for", time(NIGHT) - HOUR * 24, true);
+        assert_eq!(started.is_none(), is_deleted);
+    }
+}
+
+#[test]
 fn doubt_outlasts_the_job_and_its_history() {
     let changes: [fn(&mut Cluster); 4] = [
         Cluster::delete_and_undo,

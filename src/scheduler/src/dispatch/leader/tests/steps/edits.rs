@@ -342,6 +342,61 @@ fn backfill_needs_consent_where_another_schedule_or_default_may_have_done_the_wo
 }
 
 #[test]
+fn skipped_time_needs_consent_if_a_backfill_with_earlier_defaults_has_done_its_work() {
+    let mut job = daily("job", 13);
+    job["params"] = json!({ "mode": "old" });
+    let mut cluster = night(&[daily("root", 13)]);
+    cluster.pass(MINUTE);
+    cluster.put(job.clone());
+    cluster.repair("backfill", time(NIGHT), false).unwrap();
+    cluster.succeed("job");
+    (job["params"]["mode"], job["parents"]) = (json!("new"), json!(["root"]));
+    cluster.put(job);
+    cluster.fail("root");
+    let work = "job: whole run; the job was changed since";
+    assert_eq!(cluster.rerun(|_| ()), ["root: whole run", &format!("Blocked {work}")]);
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["root"]);
+    assert_eq!(cluster.repair("run --for", time(NIGHT), false), None);
+    assert_eq!(cluster.rerun(|it| it.allows_repeats = true), [work]);
+}
+
+#[test]
+fn repair_of_a_branch_warns_exactly_if_the_job_that_joins_it_does_not_follow() {
+    for is_earlier in [false, true] {
+        let (other, join) = (child("other", &["root"]), child("join", &["job", "other"]));
+        let mut cluster = night(&[daily("root", 13), child("job", &["root"]), other, join]);
+        cluster.succeed("root other");
+        cluster.fail("job");
+        if is_earlier {
+            cluster.pass(HOUR * 24);
+            cluster.finish(|_| Outcome::Succeeded);
+        }
+        let at = time(NIGHT);
+        let work = cluster.past((at, at)).of_time(at, &Values::new(), &Terms::new(false));
+        let warning = work.unwrap().unwrap().warning.unwrap_or_default();
+        assert_eq!(warning.contains("job run join --for"), is_earlier, "{warning}");
+        cluster.repair("run --for", at, false).unwrap();
+        let ended = cluster.finish(|_| Outcome::Succeeded);
+        assert_eq!(ended.contains(&"join".to_owned()), !is_earlier);
+    }
+}
+
+#[test]
+fn backfilled_time_needs_consent_also_if_it_was_repaired_after_the_new_default() {
+    let mut job = with_steps(json!([{ "name": "pay" }]));
+    job["params"] = json!({ "mode": "old" });
+    let (mut cluster, day) = (Cluster::new(job.clone()), "2026-12-01T13:00:00Z");
+    cluster.repair("backfill", time(day), false).unwrap();
+    cluster.fail("pay");
+    job["params"]["mode"] = json!("new");
+    cluster.put(job);
+    cluster.repair("rerun ID", time(day), false).unwrap();
+    cluster.succeed("pay");
+    let (count, note) = cluster.backfill_notes((day, day), |_| ());
+    assert!(count == 0 && note.contains("the defaults of its day"), "{count}: {note}");
+}
+
+#[test]
 fn called_run_with_work_gets_other_parameters_only_with_consent() {
     let job = |size: u32| {
         let mut step = call("inner");

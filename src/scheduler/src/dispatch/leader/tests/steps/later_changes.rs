@@ -175,7 +175,7 @@ fn child_whose_records_a_limit_has_deleted_follows_only_with_consent() {
 fn time_without_any_record_names_a_child_whose_history_does_not_cover_it() {
     let (mut cluster, at) = (with_finished_child(), time(NIGHT));
     // Otherwise the state still knows that the night has begun.
-    cluster.apply(Command::ForgetRuns { name: job_name("job") });
+    crate::state::tests::forget_accounts(&mut cluster.bench.state);
     let (now, past) =
         (cluster.bench.now.wall, Past::new(&cluster.bench.state, &cluster.job(), (at, at)));
     let mut past = past.with_children(&Role::whole(Rank::Admin));
@@ -190,7 +190,7 @@ fn time_without_any_record_names_a_child_whose_history_does_not_cover_it() {
     assert_eq!(*plan.runs.times, [at]);
     assert!(plan.notes[&at].contains("job between may have run"), "{:?}", plan.notes);
     let work = past.of_time(at, &Values::new(), &Terms::new(false)).unwrap().unwrap();
-    assert!(work.warning.unwrap().ends_with(&plan.notes[&at]));
+    assert!(plan.notes[&at].ends_with(&work.warning.unwrap()));
     past.cleared.deleted_at.insert(job_name("child"), at + MINUTE);
     let plan = past.backfill(options, None, now).unwrap();
     assert!(plan.runs.times.is_empty() && plan.notes[&at].contains("--allow-repeats"));
