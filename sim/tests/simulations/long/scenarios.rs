@@ -35,6 +35,7 @@ scenarios! {
     edits_before_repairs,
     edits_and_listed_repeats,
     whole_repairs,
+    repairs_after_clear_history,
     steps_without_results,
     repairs_after_a_recovery,
     retries_after_a_recovery,

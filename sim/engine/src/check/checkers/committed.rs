@@ -99,7 +99,7 @@ impl Checkers {
                 Bound::Age => Situation::HistoryAtAge,
             });
         }
-        self.step_runs.on_entry(judge, (&self.model.actual, &made), entry);
+        self.step_runs.on_entry(judge, (&self.model.actual, &made), entry, &self.setup);
         let rerun = (&entry.command, known_limits);
         self.step_runs.check_reruns(judge, (&self.model.actual, &made), rerun);
         self.step_runs.check_links(judge, &self.model.actual, known_limits);

@@ -53,6 +53,7 @@ pub(crate) use self::pieces::is_nightly;
 use self::processes::Processes;
 use self::requests::Requests;
 use self::rounds::Round;
+use crate::check::Setup;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::actual::Actual;
 use crate::check::violations::{Count, Judge, Verdict};
@@ -118,6 +119,7 @@ impl StepRuns {
         judge: &mut Judge,
         (actual, applied): (&Actual, &AppliedEntry<'_>),
         entry: &Stamped,
+        setup: &Setup,
     ) {
         let (open, ended): (Vec<_>, Vec<_>) =
             actual.records.values().partition(|it| it.outcome.is_open());
@@ -137,7 +139,7 @@ impl StepRuns {
             self.count_late_success(execution);
         }
         self.on_steps(judge, &steps, &actual.before, &entry.command);
-        self.follow_work(actual);
+        self.follow_work(actual, setup);
         self.check_prohibitions(judge, actual);
         self.check_places(judge, actual);
         self.check_timeouts(judge, actual, entry);

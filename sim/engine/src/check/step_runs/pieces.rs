@@ -14,9 +14,12 @@ use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::run_values::Datum;
 use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 use cronclave_scheduler::dispatch::run_times::meant_by;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
+
+use crate::check::Setup;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Piece {
@@ -46,6 +49,11 @@ impl Piece {
             Some((step.item.as_ref().map(Datum::text)?, same.count()))
         });
         self.with(Place { job, step: step.map(|it| it.name.clone()), item })
+    }
+
+    /// Returns the pieces of the steps that have called this one.
+    pub(super) fn callers(&self) -> impl Iterator<Item = Self> {
+        (1..self.places.len()).map(|len| Self { places: self.places[..len].to_vec(), ..*self })
     }
 
     pub(super) fn with(&self, place: Place) -> Self {
@@ -84,9 +92,11 @@ impl Names {
         })
     }
 
-    pub(super) fn on_change(&mut self, after: &State, change: &Change) {
+    pub(super) fn on_change(&mut self, after: &State, change: &Change, setup: &Setup) {
+        // A client that deletes the history of a job has to agree before that work runs again.
+        let may_agree = !setup.is_careful || setup.allows_repeats || setup.may_repeat_whole;
         match change {
-            // A client that deletes the history of a job gives up the knowledge of what is done.
+            Change::Forget(_) if !may_agree && after.level() >= Level(12) => {}
             Change::Forget(job) => self.jobs.retain(|(name, _), _| name != job),
             Change::Rename { from, to } => {
                 let Some(created) = after.job(to).map(|it| it.created) else { return };

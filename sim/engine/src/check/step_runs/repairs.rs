@@ -3,7 +3,8 @@
 //! only with the feature `whole` on finished work. With `no-repeats` they do not even agree to the
 //! repeats that a plan lists.
 //!
-//! This checker knows no plan of the product, and an edit of a job is no consent.
+//! This checker knows no plan of the product, and neither an edit of a job nor the deletion of its
+//! history is a consent.
 
 use std::collections::BTreeMap;
 
@@ -55,8 +56,8 @@ pub(super) struct Origin {
     /// That entry for the first of its parents, and the backfill that has led to it.
     pub(super) cause: Option<(LogIndex, Option<ExecutionId>)>,
     follows_parent: bool,
-    /// Whether a client has rerun it, or one of its callers, without the step that had called that.
-    is_without_caller: bool,
+    /// The number of steps above the run that a client has rerun without them: it or a caller.
+    absent_callers: usize,
     /// Whether it is part of a step that runs again without consent, such as a cleanup.
     may_repeat: bool,
     /// The newest execution of a step before its own, or before one of its callers.
@@ -113,9 +114,9 @@ pub(super) fn repeated<'a>(
 
 impl StepRuns {
     /// Notes what an entry says about pieces of work.
-    pub(super) fn follow_work(&mut self, actual: &Actual) {
+    pub(super) fn follow_work(&mut self, actual: &Actual, setup: &Setup) {
         let (state, index) = (&actual.after, actual.after.applied().unwrap_or_default());
-        actual.changes.iter().for_each(|change| self.repairs.names.on_change(state, change));
+        actual.changes.iter().for_each(|change| self.repairs.names.on_change(state, change, setup));
         for execution in actual.records.values().filter(|_| state.level() >= Level(11)) {
             if execution.course.step.is_none() {
                 self.follow_run(state, execution, index);
@@ -149,6 +150,8 @@ impl StepRuns {
         }
         let is_by_hand = round == 0 && self.is_by_hand(run);
         let top = known.map_or((run.group, is_by_hand), |it| it.top);
+        // A call that does its work anew, as in a cleanup, still does so if a client reruns it.
+        let (may_repeat, input) = known.map_or((false, None), |it| (it.may_repeat, it.input));
         let (known, job) = (known.map(|it| it.above.clone()), state.job(&run.job)?);
         let number = self.repairs.names.job(&run.job, run.job_created);
         let was_called = run.course.request.as_ref().is_some_and(|it| it.was_called);
@@ -172,7 +175,7 @@ impl StepRuns {
                 let parent = run.course.after.filter(|_| follows_parent);
                 let parent = parent.and_then(|it| self.repairs.origins.get(&it)?.cause);
                 let requested = run.is_rerun().then_some(index);
-                let is_without_caller = known.as_ref().is_some_and(|it| !it.places.is_empty());
+                let absent_callers = known.as_ref().map_or(0, |it| it.places.len());
                 Origin {
                     above: known.unwrap_or(Piece { time, twin, places: Vec::new() }),
                     round,
@@ -180,9 +183,9 @@ impl StepRuns {
                     requested,
                     cause: requested.map(|it| parent.unwrap_or((it, run.backfill()))),
                     follows_parent,
-                    is_without_caller,
-                    may_repeat: false,
-                    input: None,
+                    absent_callers,
+                    may_repeat,
+                    input,
                     revisions: Vec::new(),
                 }
             }
@@ -291,6 +294,10 @@ impl Repairs {
         };
         let may_repeat = setup.may_repeat_whole || own.origin.may_repeat;
         let is_marked = self.mark_of(piece).is_some_and(|it| it < requested);
+        // The work that a marked step has called counts as finished for that step.
+        let mut callers = piece.callers().skip(own.origin.absent_callers);
+        let is_caller_marked =
+            callers.any(|it| self.marks_of_step(&it).any(|(_, at)| *at < requested));
         // A plan lists a step with a new input, and work of which the record cannot tell. The
         // record does tell what the round before has done.
         let is_listed = |it: &Try| {
@@ -305,12 +312,12 @@ impl Repairs {
                 || it.origin.may_repeat
                 || is_asked_for
                 || (setup.allows_repeats && (is_listed(it) || has_other_params(&it.run)));
-            (it.outcome == Outcome::Lost && !is_marked)
+            (it.outcome == Outcome::Lost && !is_marked && !(is_caller_marked && is_allowed))
                 || (it.outcome == Outcome::Succeeded && !is_allowed)
         };
         let is_only_caller_marked = || {
             let is_step_marked = self.marks_of_step(piece).any(|(_, at)| *at < requested);
-            Exemption::CallerMarked.allows(own.origin.is_without_caller && !is_step_marked)
+            Exemption::CallerMarked.allows(own.origin.absent_callers > 0 && !is_step_marked)
         };
         // The mark of a step belongs to its run. A client that agrees to repeats can begin the time
         // anew with other defaults, and nothing of the old run is kept.

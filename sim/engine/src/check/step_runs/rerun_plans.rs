@@ -77,7 +77,9 @@ impl StepRuns {
         };
         let failed = Vec::from_iter(records.iter().filter(|it| !is_mended(it)));
         if failed.is_empty() {
-            return runs.then_some("has finished work of");
+            // The cluster still knows a failure that `job clear-history` took from an active run.
+            let is_cut = self.reruns.cleared.get(&spec.name) >= Some(&records[0].claimed_at);
+            return (runs && !is_cut).then_some("has finished work of");
         }
         // A retry or a rerun may have done the work on another node.
         if records

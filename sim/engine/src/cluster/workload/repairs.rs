@@ -12,7 +12,7 @@ use cronclave_core::node::request::{Request, RunOptions, Write};
 use cronclave_core::state::level::Level;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
-use cronclave_scheduler::dispatch::missing_work::{Past, Terms};
+use cronclave_scheduler::dispatch::missing_work::{ClearedChildren, Past, Terms};
 use cronclave_scheduler::dispatch::repeats::RepeatError;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::state::run_command::{MarkDone, Rest};
@@ -64,8 +64,10 @@ impl Client<'_> {
         period: (Wall, Wall),
         repair: Repair,
     ) -> Option<Request> {
-        let past = Past::new(self.state, self.state.job(name)?, period);
-        self.repair(name, Box::new(past.with_children(&Role::whole(Rank::Admin))), repair)
+        let role = Role::whole(Rank::Admin);
+        let mut past = Past::new(self.state, self.state.job(name)?, period).with_children(&role);
+        past.cleared = ClearedChildren::new(self.state, &role, name, period.0);
+        self.repair(name, Box::new(past), repair)
     }
 
     /// Asks for the next page of the history, or sends the command after that of the job `name`.
