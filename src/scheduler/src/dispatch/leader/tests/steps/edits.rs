@@ -357,7 +357,9 @@ fn skipped_time_needs_consent_if_a_backfill_with_earlier_defaults_has_done_its_w
     assert_eq!(cluster.rerun(|_| ()), ["root: whole run", &format!("Blocked {work}")]);
     assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["root"]);
     assert_eq!(cluster.repair("run --for", time(NIGHT), false), None);
-    assert_eq!(cluster.rerun(|it| it.allows_repeats = true), [work]);
+    let plan = cluster.rerun(|it| it.allows_repeats = true);
+    assert!(plan[0].starts_with(work) && plan[0].contains("the defaults of its day"), "{plan:?}");
+    assert_eq!(cluster.active(), "job");
 }
 
 #[test]
