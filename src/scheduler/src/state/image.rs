@@ -31,7 +31,7 @@ use crate::state::capacity::team_accounts::Spent;
 use crate::state::catalog::Catalog;
 use crate::state::catalog::pass_tasks::Pass;
 use crate::state::catalog::shared_values::SharedValues;
-use crate::state::cleared_histories::ClearedHistories;
+use crate::state::cleared_histories::{ClearedHistories, Deletion};
 use crate::state::collections::entries;
 use crate::state::flows::TimedResults;
 use crate::state::flows::amended_times::AmendedTimes;
@@ -141,7 +141,7 @@ struct Level12Fields {
     amended_times: Arc<AmendedTimes>,
     results: Vec<(JobName, TimedResults)>,
     past_times: Vec<(JobName, past_times::Record)>,
-    cleared: Vec<(JobName, (LogIndex, Wall))>,
+    cleared: Vec<(JobName, Deletion)>,
     dates: Vec<Arc<LeftDate>>,
     corrections: Vec<Correction>,
     passed: Option<(Wall, Wall)>,

@@ -237,9 +237,9 @@ impl State {
     }
 
     /// Notes that this entry deletes the history under a name.
-    pub(super) fn note_cleared(&mut self, turn: &Turn, name: &JobName) {
+    fn note_cleared(&mut self, turn: &Turn, name: &JobName) {
         if self.level >= Level::CLEARED_HISTORIES {
-            self.incidents.cleared.note(name, (turn.index, turn.stamp), self.catalog.jobs());
+            self.incidents.cleared.note(name, (turn.index, turn.stamp, None), self.catalog.jobs());
         }
     }
 

@@ -73,8 +73,7 @@ impl State {
         self.remove_job(turn, from);
         self.writes.set_source(to, &text);
         self.store_job(turn, Arc::new(job.clone()));
-        self.incidents.cleared.copy(&old, to, self.catalog.jobs());
-        self.note_cleared(turn, from);
+        self.note_moved_history(turn, rename);
         for child in children {
             let mut rules = child.spec.rules().clone();
             rules.parents.iter_mut().for_each(|parent| rename.name(parent));
@@ -99,6 +98,13 @@ impl State {
         let edits = others.into_iter().map(|it| Edit::new(it.clone(), self.item(&it.definition)));
         turn.edits.extend(edits.filter(|it| it.before != it.after));
         Ok(())
+    }
+
+    /// Notes that this entry takes the history from the old name of a job.
+    fn note_moved_history(&mut self, turn: &Turn, rename: Rename<'_>) {
+        if self.level >= Level::CLEARED_HISTORIES {
+            self.incidents.cleared.rename(rename, (turn.index, turn.stamp), self.catalog.jobs());
+        }
     }
 
     /// Checks that a name is free, and that the job may move to the team that owns it.

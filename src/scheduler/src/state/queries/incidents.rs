@@ -53,13 +53,13 @@ impl State {
 
     /// Returns when a history under one of the names of a job was last deleted, from level 12 on.
     pub(crate) fn cleared_at(&self, job: &JobName) -> Option<Wall> {
-        self.incidents.cleared.0.get(job).map(|(_, at)| *at)
+        self.incidents.cleared.0.get(job).map(|(_, at, _)| *at)
     }
 
     /// Returns whether the history of a job was deleted after the entry `read_at`. A plan from that
     /// entry may have found no records, and has not asked for the consent that this needs.
     pub(crate) fn is_cleared_after(&self, job: &JobName, read_at: LogIndex) -> bool {
-        self.incidents.cleared.0.get(job).is_some_and(|(index, _)| *index > read_at)
+        self.incidents.cleared.0.get(job).is_some_and(|(index, ..)| *index > read_at)
     }
 
     /// Returns the last corrections of a wrong date, the oldest first.

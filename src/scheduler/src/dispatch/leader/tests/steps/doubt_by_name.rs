@@ -10,6 +10,7 @@ use crate::dispatch::timing::Schedules;
 use crate::model::access::{AccessChange, Rank, Role};
 use crate::model::backfill::BackfillOptions;
 use crate::model::definitions::{Definition, Edit};
+use crate::model::job::JobSpec;
 use crate::model::pause_scope::Scope;
 use crate::model::teams::Team;
 use crate::model::workflow_run::RepeatFrom;
@@ -124,6 +125,30 @@ fn job_that_comes_back_under_a_former_name_needs_consent_unless_it_brings_its_hi
         }
         let started = cluster.repair("run --for", time(NIGHT) - HOUR * 24, true);
         assert_eq!(started.is_none(), is_deleted);
+    }
+}
+
+#[test]
+fn edit_beside_a_rename_neither_hides_a_deletion_nor_makes_one() {
+    for has_had_the_name in [true, false] {
+        let mut cluster = Cluster::new(daily("job", 13));
+        cluster.pass(HOUR + MINUTE);
+        cluster.succeed("job");
+        let mut edits = Vec::new();
+        if has_had_the_name {
+            cluster.rename_to("job", "new");
+        } else {
+            cluster.put(daily("new", 13));
+            let gone = Definition::Job(job_name("job"), None);
+            edits.push(Edit::new(Arc::clone(&cluster.job().spec).into(), gone.into()));
+        }
+        let old = Arc::clone(&cluster.bench.state.job(&job_name("new")).unwrap().spec);
+        let new = Arc::new(JobSpec { retries: 1, ..JobSpec::clone(&old) });
+        edits.push(Edit::new(old.into(), new.into()));
+        cluster.save_edits(&edits);
+        cluster.rename_to("new", "job");
+        let started = cluster.repair("run --for", time(NIGHT) - HOUR * 24, true);
+        assert_eq!(started.is_some(), has_had_the_name);
     }
 }
 
