@@ -374,14 +374,21 @@ impl Past {
     /// The cluster matches such parents only within the newest run of their root job.
     fn warn_of_joins(&self, work: &mut Work, time: Wall) {
         let (state, own) = (&self.state, &self.job.spec.name);
-        let mut roots = state.firsts_of(own).to_vec();
-        roots.retain(|root| root != own && state.newest_run(root).1 != Some(time));
-        if roots.is_empty() {
+        let roots = state.firsts_of(own);
+        if roots.contains(own) {
             return;
         }
+        // A further round stays with the run of the root job that has started it.
+        let lineage = work.rest.round.as_ref().and_then(|it| it.record.course.lineage.as_ref());
+        let is_apart = |join: &JobName, root| match lineage.and_then(|it| it.origins.get(root)) {
+            Some(run) => !state.join_holds(join, root, *run),
+            None => state.newest_run(root).1 != Some(time),
+        };
         let branch = BTreeSet::from_iter(state.with_descendants(std::iter::once(own)));
-        let is_beside = |parent: &JobName| {
-            !branch.contains(parent) && state.firsts_of(parent).iter().any(|it| roots.contains(it))
+        let is_beside = |join: &JobName, parent: &JobName| {
+            let of_parent = state.firsts_of(parent);
+            !branch.contains(parent)
+                && roots.iter().any(|root| of_parent.contains(root) && is_apart(join, root))
         };
         let join = branch
             .iter()
@@ -390,7 +397,7 @@ impl Past {
             .map(|it| &it.spec)
             .find(|spec| {
                 spec.rules().run_on == RunOn::Success
-                    && spec.rules().parents.iter().any(is_beside)
+                    && spec.rules().parents.iter().any(|it| is_beside(&spec.name, it))
                     && self.is_blocked(&spec.name, time)
             });
         let warning = join.map(|it| {
@@ -562,7 +569,7 @@ impl Past {
         } else {
             self.check_lost_children(execution.time(), terms)?;
         }
-        if work.rest.round.is_none() && !execution.is_for_now() {
+        if !execution.is_for_now() {
             self.warn_of_joins(&mut work, execution.time());
         }
         Ok(work)

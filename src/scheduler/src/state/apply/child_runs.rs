@@ -239,6 +239,11 @@ impl State {
         (last.map(|group| group.id).unwrap_or_default(), None)
     }
 
+    /// Returns whether `job` can still match the ends of its parents from the `run` of `first`.
+    pub(crate) fn join_holds(&self, job: &JobName, first: &JobName, run: ExecutionId) -> bool {
+        self.flows.joins().get(job).is_some_and(|join| join.holds(first, run))
+    }
+
     /// Returns the lineage of a run of `job` that counts for the newest runs of its first jobs.
     fn newest_lineage(&self, job: &JobName, now: Wall) -> Lineage {
         let firsts = self.firsts_of(job);

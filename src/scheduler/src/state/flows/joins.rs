@@ -484,6 +484,12 @@ impl Join {
         self.open().any(|held| held.end.job == *parent && is_same_run(&held.key, origins))
     }
 
+    /// Returns whether it holds an end from the `run` of `first` that a repair can be matched with.
+    pub(crate) fn holds(&self, first: &JobName, run: ExecutionId) -> bool {
+        let mut held = self.ends.iter().filter(|it| matches!(it.stage, Stage::Open | Stage::Used));
+        held.any(|it| it.key.get(first) == Some(&run))
+    }
+
     /// Notes that a run of a parent that had counted as failed has succeeded.
     pub(crate) fn amend(&mut self, run: ExecutionId) {
         for held in self.ends.iter_mut().filter(|it| it.end.run == run && it.stage != Stage::Ready)

@@ -1,5 +1,7 @@
 //! Tests of repairs after an edit that adds work, or of which the record cannot tell.
 
+use std::collections::BTreeSet;
+
 use super::links::call;
 use super::missing_work::{COMMANDS, NIGHT};
 use super::reruns::{HOUR, child, daily, night};
@@ -364,23 +366,40 @@ fn skipped_time_needs_consent_if_a_backfill_with_earlier_defaults_has_done_its_w
 
 #[test]
 fn repair_of_a_branch_warns_exactly_if_the_job_that_joins_it_does_not_follow() {
-    for is_earlier in [false, true] {
+    // Whether a later night has run, with which end of the other branch, and whether `job` has
+    // steps. A join that has not been decided for a later night still knows the earlier one.
+    let later = [None, Some(Outcome::Succeeded), Some(Outcome::Running)];
+    let mut answers = BTreeSet::new();
+    for (later, has_steps) in later.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let (other, join) = (child("other", &["root"]), child("join", &["job", "other"]));
-        let mut cluster = night(&[daily("root", 13), child("job", &["root"]), other, join]);
-        cluster.succeed("root other");
-        cluster.fail("job");
-        if is_earlier {
-            cluster.pass(HOUR * 24);
-            cluster.finish(|_| Outcome::Succeeded);
+        let mut job = child("job", &["root"]);
+        if has_steps {
+            job["steps"] = json!([{ "name": "pay" }, { "name": "mail", "parents": ["pay"] }]);
         }
-        let at = time(NIGHT);
-        let work = cluster.past((at, at)).of_time(at, &Values::new(), &Terms::new(false));
-        let warning = work.unwrap().unwrap().warning.unwrap_or_default();
-        assert_eq!(warning.contains("job run join --for"), is_earlier, "{warning}");
+        let mut cluster = night(&[daily("root", 13), job, other, join]);
+        cluster.succeed(if has_steps { "root other pay" } else { "root other" });
+        cluster.fail(if has_steps { "mail" } else { "job" });
+        if let Some(outcome) = later {
+            cluster.pass(HOUR * 24);
+            cluster.succeed(if has_steps { "root pay mail" } else { "root job" });
+            if outcome == Outcome::Running {
+                cluster.running.clear();
+            } else {
+                cluster.succeed("other join");
+            }
+        }
+        let (at, terms) = (time(NIGHT), Terms::new(false));
+        let past = cluster.past((at, at));
+        let warning = past.of_time(at, &Values::new(), &terms).unwrap().unwrap().warning;
+        let run = past.pages[0].rows.iter().find(|it| it.time() == at && it.course.step.is_none());
+        assert_eq!(past.of_run(run.unwrap(), &terms).unwrap().warning, warning);
         cluster.repair("run --for", at, false).unwrap();
-        let ended = cluster.finish(|_| Outcome::Succeeded);
-        assert_eq!(ended.contains(&"join".to_owned()), !is_earlier);
+        let follows = cluster.finish(|_| Outcome::Succeeded).contains(&"join".to_owned());
+        let warns = warning.is_some_and(|it| it.contains("job run join --for"));
+        assert_eq!(warns, !follows, "{later:?}, {has_steps}");
+        answers.insert((has_steps, follows));
     }
+    assert_eq!(answers.len(), 4, "{answers:?}");
 }
 
 #[test]
