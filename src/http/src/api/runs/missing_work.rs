@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cronclave_base::time::Wall;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, RunOptions, Write};
 use cronclave_jobs::model::backfill::BackfillOptions;
-use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::execution::{Execution, Outcome, Trigger};
 use cronclave_jobs::model::job::{Concurrency, Job};
 use cronclave_jobs::model::options::RunOn;
 use cronclave_jobs::model::run_values::Values;
@@ -287,11 +287,13 @@ async fn read_inputs(
         None => return Ok(None),
     };
     // A run is asked for results only if children follow it.
+    let own = own.pages.iter().flat_map(|it| &it.rows).filter(|it| it.trigger == Trigger::Parent);
+    let child_since = own.map(|it| it.revision).fold(job.revision, Ord::min);
     let has_had_child = |it: &Arc<Execution>| {
         it.time() == time
             && it.outcome == Outcome::Succeeded
             && it.caller().is_none()
-            && (job.revision.0 < it.id.claim.0 || own.has_record(time))
+            && child_since.0 < it.id.claim.0
     };
     let was_asked = parent.pages.iter().flat_map(|it| &it.rows).any(has_had_child);
     Ok(parent.results_at(time).filter(|it| was_asked || !it.is_empty()))
@@ -352,12 +354,15 @@ async fn plan_work(
         }),
         (!work.repeats.is_empty())
             .then(|| format!("again: {}", Repetition::describe(&work.repeats))),
-        work.warning.clone(),
         (!spared.is_empty()).then(|| format!("jobs that have run before do not follow: {spared}")),
     ];
-    let notes = Vec::from_iter(notes.into_iter().flatten()).join("; ");
+    let mut notes = Vec::from_iter(notes.into_iter().flatten());
+    let is_part = work.keeps_work() || !spared.is_empty();
+    notes.splice(..0, work.warning.clone());
+    let (notes, advice) =
+        (notes.join("; "), if is_part { ". To run all of it: --whole" } else { "" });
     narrow(state, options, work);
-    Ok((!notes.is_empty()).then(|| for_header(&format!("{notes}. To run all of it: --whole"))))
+    Ok((!notes.is_empty()).then(|| for_header(&format!("{notes}{advice}"))))
 }
 
 /// Returns a warning with only the characters that a header can have.
