@@ -136,8 +136,10 @@ fn a_skipped_child_gets_the_results_of_its_parent_and_repeats_nothing() {
     nights.save(&json!({
         "name": "load", "parents": ["fetch"], "executor": "shell", "executor_config": load,
     }));
-    let warning = nights.check("job run load --for 2024-01-01", 0, &["load"]);
-    assert!(warning.contains("may lack CRONCLAVE_IN_"), "{warning}");
+    for _ in 0..2 {
+        let warning = nights.check("job run load --for 2024-01-01", 0, &["load"]);
+        assert!(warning.contains("may lack CRONCLAVE_IN_"), "{warning}");
+    }
 
     let last = || {
         format!("rerun {} --yes", nights.newest("/v1/jobs/load/executions?_sort=id&_order=DESC"))
@@ -164,6 +166,23 @@ fn a_skipped_child_gets_the_results_of_its_parent_and_repeats_nothing() {
     let warning =
         nights.check("job run load --for 2025-01-01 --set timeout=1h", 0, &["load a.csv"]);
     assert!(warning.contains("all work of that time runs again"), "{warning}");
+}
+
+#[test]
+fn a_wait_learns_of_the_success_that_deletes_an_ephemeral_job() {
+    let nights = Nights::start();
+    let work = nights.work("once", "");
+    let plain = json!({ "executor": "shell", "executor_config": work });
+    let steps = json!({ "executor": "steps", "steps": [{ "name": "a", "executor_config": work }] });
+    for mut job in [plain, steps] {
+        (job["name"], job["schedule"]) = ("once".into(), "@manually".into());
+        job["ephemeral"] = true.into();
+        nights.save(&job);
+        nights.set_broken("once", true);
+        assert!(nights.check("job run once --wait 20s", 1, &["once"]).contains("has failed"));
+        nights.set_broken("once", false);
+        nights.check("job run once --wait 20s", 0, &["once"]);
+    }
 }
 
 #[test]

@@ -12,6 +12,7 @@ use cronclave_core::node::request::{Consistency, Reply, Request, RunOptions, Vie
 use cronclave_handle::event_feed::{Listener, RunCall};
 use cronclave_jobs::history::query::{Order, Select, Sort};
 use cronclave_jobs::model::execution::{Execution, Outcome};
+use cronclave_jobs::model::job::JobSpec;
 use cronclave_jobs::model::run_status::JobStatus;
 use cronclave_net::url::escape;
 use cronclave_schedule::id::{ExecutionId, JobName};
@@ -90,8 +91,8 @@ pub(crate) async fn run(
         let reason = reason_of(&asked, until, &name, first).await;
         return Ok(([(header::LOCATION, location)], ApiError::Skipped(reason)).into_response());
     }
-    if let (Some(patience), Some(Rows { first, .. })) = (patience, rows) {
-        let end = wait_for_end(&asked, &name, first, is_known, &mut listener);
+    if let (Some(patience), Some(rows)) = (patience, rows) {
+        let end = wait_for_end(&asked, &find(&view.state, &name)?.spec, rows, &mut listener);
         let ended = tokio::select! {
             // An error would let the caller try again, although the run has started.
             ended = timeout(patience, end) => ended.ok().and_then(Result::ok),
@@ -201,26 +202,38 @@ async fn reason_of(
     row.map_or_else(|| format!("see execution {execution}"), |execution| execution.reason.clone())
 }
 
-/// Waits until all executions of the run that begins with `first` have ended. A run that `is_known`
-/// from an earlier request may have ended already.
+/// Waits until all executions of the `claimed` run have ended. A run that is known from an earlier
+/// request may have ended already.
 async fn wait_for_end(
     asked: &ApiCall,
-    job: &JobName,
-    first: ExecutionId,
-    mut is_known: bool,
+    spec: &JobSpec,
+    claimed: Rows,
     listener: &mut Listener,
 ) -> Result<Ended, ApiError> {
+    let (job, first, mut is_known) = (&spec.name, claimed.first, claimed.fate == Fate::Known);
+    let mut heard = Vec::new();
     loop {
         let consistency = if std::mem::take(&mut is_known) {
             Consistency::Linearizable
         } else {
-            next_end(first, listener).await;
+            let ended = next_end(first, listener).await;
+            heard.extend(ended.filter(|_| spec.ephemeral));
             // This server has reported the end, so its own state includes it.
             Consistency::Stale
         };
         let reply = asked.ask(ApiCall::deadline(), Request::Read(consistency)).await?;
         let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
         if view.state.open().any(|execution| execution.group == first) {
+            continue;
+        }
+        // Its success deletes an ephemeral job with its history, so only events have the result.
+        if spec.ephemeral && view.state.job(job).is_none() {
+            heard.sort_by_key(|execution| execution.id);
+            let ended = Ended::new(first, &heard, None);
+            let is_heard = |id| heard.binary_search_by_key(&id, |it| it.id).is_ok();
+            if ended.success && claimed.ids().all(is_heard) {
+                return Ok(ended);
+            }
             continue;
         }
         let (sort, order) = (Sort::Id, Order::Descending);
@@ -242,14 +255,19 @@ async fn wait_for_end(
     }
 }
 
-/// Waits until an execution of the group `first` has ended, or may have.
-async fn next_end(first: ExecutionId, listener: &mut Listener) {
+/// Returns the next execution of the group `first` that ends; `None` if one may have ended.
+async fn next_end(first: ExecutionId, listener: &mut Listener) -> Option<Arc<Execution>> {
     loop {
         match listener.next.recv().await {
-            Ok(next) if matches!(&next.event, Event::RunEnded(it) if it.group == first) => return,
-            Ok(_) => {}
+            Ok(next) => {
+                if let Event::RunEnded(execution) = &next.event
+                    && execution.group == first
+                {
+                    return Some(Arc::clone(execution));
+                }
+            }
             // The end of the run may be among the missed events.
-            Err(RecvError::Lagged(_)) => return,
+            Err(RecvError::Lagged(_)) => return None,
             Err(RecvError::Closed) => std::future::pending().await,
         }
     }
