@@ -169,6 +169,32 @@ fn a_skipped_child_gets_the_results_of_its_parent_and_repeats_nothing() {
 }
 
 #[test]
+fn a_workflow_that_has_run_before_its_parent_gets_the_results_in_its_next_round() {
+    let nights = Nights::start();
+    let fetch = json!({ "shell": "true", "command": "echo file=a.csv > $CRONCLAVE_RESULT" });
+    nights.save(&json!({
+        "name": "fetch", "schedule": "@yearly", "executor": "shell", "executor_config": fetch,
+    }));
+    let load = nights.work("load", "$CRONCLAVE_IN_FILE");
+    nights.save(&json!({
+        "name": "flow", "parents": ["fetch"], "executor": "steps",
+        "steps": [
+            { "name": "ping", "executor_config": { "command": "true" } },
+            { "name": "load", "executor_config": load },
+        ],
+    }));
+    let repairs = [("2024-01-01", "rerun RUN --yes"), ("2025-01-01", "job run flow --for DAY")];
+    for (day, repair) in repairs {
+        nights.set_broken("load", true);
+        nights.check(&format!("job run flow --for {day} --wait 20s"), 1, &["load"]);
+        nights.set_broken("load", false);
+        nights.check(&format!("job backfill fetch --from {day} --to {day} --yes"), 0, &[]);
+        let repair = repair.replace("RUN", &nights.newest("/v1/jobs/flow/runs"));
+        nights.check(&repair.replace("DAY", day), 0, &["load a.csv"]);
+    }
+}
+
+#[test]
 fn a_wait_learns_of_the_success_that_deletes_an_ephemeral_job() {
     let nights = Nights::start();
     let work = nights.work("once", "");

@@ -126,6 +126,27 @@ pub struct Rest {
     pub read_at: Option<LogIndex>,
 }
 
+impl Repeat {
+    /// Gives the run the results of its parent job, unless it has had some.
+    pub(crate) fn add_inputs(&mut self, inputs: &Values) {
+        let request = self.record.course.request.as_ref();
+        if !inputs.is_empty() && request.is_none_or(|it| it.inputs.is_empty()) {
+            let request = Arc::make_mut(&mut self.record).course.request.get_or_insert_default();
+            Arc::make_mut(request).inputs.clone_from(inputs);
+        }
+    }
+}
+
+impl Rest {
+    /// Gives the run, or the round in its place, the results of its parent job.
+    pub fn set_inputs(&mut self, inputs: Values) {
+        if let Some(round) = &mut self.round {
+            round.add_inputs(&inputs);
+        }
+        self.request.inputs = inputs;
+    }
+}
+
 /// A change of a backfill that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

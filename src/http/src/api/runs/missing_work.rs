@@ -202,7 +202,6 @@ pub(crate) async fn of_run(
     if work.rest.request.inputs.is_empty()
         && execution.caller().is_none()
         && !execution.is_for_now()
-        && work.rest.round.is_none()
         && state.level() >= Level::MISSING_WORK
     {
         let inputs = read_inputs(asked, (state, job), &past, execution.time()).await?;
@@ -213,7 +212,7 @@ pub(crate) async fn of_run(
                 "{NO_INPUTS}: to run without them, use cronclave job run {job} --for {time}"
             )));
         }
-        work.rest.request.inputs = inputs.unwrap_or_default();
+        work.rest.set_inputs(inputs.unwrap_or_default());
     }
     if !work.rest.request.nodes.is_empty() && state.level() < Level::RERUNS {
         let text = "a run on the failed nodes needs version 0.6.0 on all servers";
@@ -257,11 +256,12 @@ pub(crate) async fn plan_time(
     let notes = plan_work(asked, (state, job), options, (past, time), is_whole).await?;
     let Some(inputs) = inputs else {
         let text = format!("{NO_INPUTS}, so the run may lack CRONCLAVE_IN_*");
-        return Ok(Some(notes.map_or_else(|| text.clone(), |it| format!("{text}; {it}"))));
+        return Ok(joined([Some(text), notes]));
     };
     if !inputs.is_empty() && state.level() >= Level::MISSING_WORK {
-        let request = &mut Arc::make_mut(options.rest.get_or_insert_default()).request;
-        (request.time, request.inputs) = (Some(time), inputs);
+        let rest = Arc::make_mut(options.rest.get_or_insert_default());
+        rest.request.time = Some(time);
+        rest.set_inputs(inputs);
     }
     Ok(notes)
 }
@@ -321,8 +321,8 @@ async fn plan_work(
     let planned = compute(move || {
         let work = if is_named { Ok(None) } else { past.of_time(time, &given, &terms) };
         match past.whole(time, &given, &terms) {
-            Err(RepeatError::Active) if passes_active => (work, Ok(())),
-            whole => (work, whole.map(drop)),
+            Err(RepeatError::Active) if passes_active => (work, Ok(None)),
+            whole => (work, whole.map(|it| it.warning)),
         }
     });
     let work = match planned.await.expect("a plan only reads") {
@@ -330,15 +330,15 @@ async fn plan_work(
         (work, whole) if is_whole => {
             let repeats = !is_named && !work.is_ok_and(|it| it.is_some_and(|it| !it.keeps_work()));
             let warning = "all work of that time runs again, also what has succeeded";
-            return Ok(whole.map(|()| repeats.then(|| warning.to_owned()))?);
+            return Ok(joined([repeats.then(|| warning.to_owned()), whole?]));
         }
         (Ok(Some(work)), _) => work,
         (Ok(None), whole) => {
             let warning = done_before(state, &job.spec.name, asked.caller.role.is_narrow(), time);
-            return Ok(whole.map(|()| Some(warning))?);
+            return Ok(joined([whole?, Some(warning)]));
         }
-        (Err(RepeatError::Active), whole) if passes_active => return Ok(whole.map(|()| None)?),
-        (Err(why), Ok(())) => {
+        (Err(RepeatError::Active), whole) if passes_active => return Ok(whole?),
+        (Err(why), Ok(_)) => {
             return Err(ApiError::Conflict(format!("{why}. To run all of it: --whole")));
         }
         (Err(why), Err(_)) => return Err(why.into()),
@@ -348,21 +348,24 @@ async fn plan_work(
         return Ok(work.keeps_work().then(|| text.to_owned()));
     }
     let spared = spared_names(asked, state, &work);
-    let notes = [
+    let notes = joined([
+        work.warning.clone(),
         work.keeps_work().then(|| {
             format!("only the missing work runs: {}", MissingPiece::describe(&work.pieces))
         }),
         (!work.repeats.is_empty())
             .then(|| format!("again: {}", Repetition::describe(&work.repeats))),
         (!spared.is_empty()).then(|| format!("jobs that have run before do not follow: {spared}")),
-    ];
-    let mut notes = Vec::from_iter(notes.into_iter().flatten());
+    ]);
     let is_part = work.keeps_work() || !spared.is_empty();
-    notes.splice(..0, work.warning.clone());
-    let (notes, advice) =
-        (notes.join("; "), if is_part { ". To run all of it: --whole" } else { "" });
+    let advice = if is_part { ". To run all of it: --whole" } else { "" };
     narrow(state, options, work);
-    Ok((!notes.is_empty()).then(|| for_header(&format!("{notes}{advice}"))))
+    Ok(notes.map(|it| it + advice))
+}
+
+/// Returns the warnings as one text for a header, if there are any.
+fn joined<const N: usize>(warnings: [Option<String>; N]) -> Option<String> {
+    warnings.into_iter().flatten().reduce(|all, it| all + "; " + &it).map(|it| for_header(&it))
 }
 
 /// Returns a warning with only the characters that a header can have.

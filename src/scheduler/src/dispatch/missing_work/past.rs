@@ -261,7 +261,9 @@ impl Past {
     pub fn whole(&self, time: Wall, given: &Values, terms: &Terms) -> Result<Work, RepeatError> {
         let (accounts, named) = self.accounts_with(given)?;
         let former = FormerTimes::of(self, &accounts);
-        self.whole_of(&accounts.with_records(time, &named), &former, terms)
+        let mut work = self.whole_of(&accounts.with_records(time, &named), &former, terms)?;
+        self.warn_of_joins(&mut work, time);
+        Ok(work)
     }
 
     pub(crate) fn whole_of(
@@ -370,8 +372,8 @@ impl Past {
         work.complete().map(Some)
     }
 
-    /// Names a skipped job that waits for this child and for another branch from the same root job.
-    /// The cluster matches such parents only within the newest run of their root job.
+    /// Names a job that waits for this child and for another branch from the same root job, and has
+    /// been decided for this time. It follows only while it holds the ends of that other branch.
     fn warn_of_joins(&self, work: &mut Work, time: Wall) {
         let (state, own) = (&self.state, &self.job.spec.name);
         let roots = state.firsts_of(own);
@@ -380,9 +382,15 @@ impl Past {
         }
         // A further round stays with the run of the root job that has started it.
         let lineage = work.rest.round.as_ref().and_then(|it| it.record.course.lineage.as_ref());
-        let is_apart = |join: &JobName, root| match lineage.and_then(|it| it.origins.get(root)) {
-            Some(run) => !state.join_holds(join, root, *run),
-            None => state.newest_run(root).1 != Some(time),
+        let is_apart = |join: &JobName, root| {
+            let own = lineage.and_then(|it| it.origins.get(root).copied());
+            let (newest, its_time) = state.newest_run(root);
+            let run = own.or((its_time == Some(time)).then_some(newest));
+            run.is_none_or(|run| !state.join_holds(join, root, run))
+        };
+        let is_decided = |join: &JobName| {
+            self.is_blocked(join, time)
+                || self.followed.get(&time).is_some_and(|it| it.contains_key(join))
         };
         let branch = BTreeSet::from_iter(state.with_descendants(std::iter::once(own)));
         let is_beside = |join: &JobName, parent: &JobName| {
@@ -398,13 +406,14 @@ impl Past {
             .find(|spec| {
                 spec.rules().run_on == RunOn::Success
                     && spec.rules().parents.iter().any(|it| is_beside(&spec.name, it))
-                    && self.is_blocked(&spec.name, time)
+                    && is_decided(&spec.name)
+                    && !work.spared().contains(&spec.name)
             });
         let warning = join.map(|it| {
             let name = &it.name;
             format!(
-                "the job {name} has other parents too, so it does not follow for an earlier time: \
-                 afterwards, use cronclave job run {name} --for {time}"
+                "the job {name} has other parents too, so it does not follow this run: afterwards, \
+                 use cronclave job run {name} --for {time}"
             )
         });
         work.warning = work.warning.take().into_iter().chain(warning).reduce(|a, b| a + "; " + &b);

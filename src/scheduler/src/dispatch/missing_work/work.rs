@@ -91,8 +91,8 @@ impl Work {
             params.retain(|name, _| declared.get(name).is_ok());
             request.params = declared.of_run(&params).map_err(RepeatError::Impossible)?;
         }
-        (request.time, request.inputs) =
-            (Some(time.account.time), time.inputs().unwrap_or_default());
+        request.time = Some(time.account.time);
+        work.rest.set_inputs(time.inputs().unwrap_or_default());
         work.keep_date(state, job, time);
         if state.level() >= Level::MISSING_WORK {
             work.rest.read_at = state.applied();

@@ -144,13 +144,16 @@ impl State {
         }
         let rows = match planned.round.clone() {
             Some((execution, round)) => {
-                let repeat = Repeat {
+                let mut repeat = Repeat {
                     record: execution,
                     round,
                     revision: job.revision,
                     read_at: turn.index,
                     mark: None,
                 };
+                if self.level >= Level::KEPT_RESULTS {
+                    repeat.add_inputs(&planned.request.inputs);
+                }
                 let opened = self.open_round(turn, &repeat, None, backfill.rerun.is_none());
                 opened.map_err(|it| backfill.reason = it.to_string()).ok()?
             }

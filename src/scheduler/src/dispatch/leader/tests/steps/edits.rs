@@ -403,6 +403,33 @@ fn repair_of_a_branch_warns_exactly_if_the_job_that_joins_it_does_not_follow() {
 }
 
 #[test]
+fn repetition_of_a_branch_warns_that_the_job_that_joins_it_does_not_follow() {
+    let (other, join) = (child("other", &["root"]), child("join", &["job", "other"]));
+    let last = child("last", &["job"]);
+    let mut cluster = night(&[daily("root", 13), child("job", &["root"]), other, join, last]);
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), 5);
+    let at = time(NIGHT);
+    let work = cluster.past((at, at)).whole(at, &Values::new(), &Terms::new(false)).unwrap();
+    assert!(work.warning.is_some_and(|it| it.contains("job run join --for")));
+    cluster.ask_for(&json!({}), Some(Arc::new(work.rest)));
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["job", "last"]);
+}
+
+#[test]
+fn rerun_gives_the_results_of_a_parent_to_a_workflow_that_has_run_before_it() {
+    let mut job = child("job", &["root"]);
+    job["steps"] = json!([{ "name": "ping" }, { "name": "load" }]);
+    let mut cluster = night(&[daily("root", 13), job]);
+    cluster.fail("root");
+    cluster.repair("run --for", time(NIGHT), false).unwrap();
+    cluster.succeed("ping");
+    cluster.fail("load");
+    cluster.repair("rerun", time(NIGHT), false).unwrap();
+    cluster.give("root", json!({ "dir": "7" }));
+    assert_eq!((&*cluster.active(), cluster.variable("load", "IN_DIR")), ("load", "7"));
+}
+
+#[test]
 fn backfilled_time_needs_consent_also_if_it_was_repaired_after_the_new_default() {
     let mut job = with_steps(json!([{ "name": "pay" }]));
     job["params"] = json!({ "mode": "old" });
