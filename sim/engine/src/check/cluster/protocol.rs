@@ -30,6 +30,8 @@ const IN_TIME: Duration = Duration::from_millis(30);
 const ON_THE_WAY: Duration = Duration::from_millis(50);
 /// A leader relies on an answer for this many leases.
 pub(super) const ANSWER_LEASES: u32 = 4;
+/// A server with a full disk may be silent for this much longer.
+const FULL_SILENT_FOR: Duration = Duration::from_secs(2);
 /// A leader knows what a server has been telling it for this long.
 pub(super) const KNOWN_AFTER: Duration = Duration::from_millis(600);
 /// The most unanswered requests that are remembered.
@@ -44,6 +46,8 @@ pub(crate) struct Protocol {
     reads: BTreeMap<(usize, u64, u64), (Mono, Option<LogIndex>)>,
     /// The last answer of each server to the leader on a machine.
     answers: BTreeMap<(usize, NodeId), Answer>,
+    /// When each server last wrote to a machine while its disk was blocked, by that one's clock.
+    heard_blocked: BTreeMap<(usize, NodeId), Mono>,
     /// The last answers that were sent over a cut link, by sender and receiver.
     held: BTreeMap<(usize, usize), Answer>,
     servers: BTreeMap<usize, Server>,
@@ -172,6 +176,9 @@ impl Protocol {
         let is_server = |it: usize| view.options.is_server(it) && !view.machine(it).is_copy;
         if !(view.is_watched && is_server(from) && is_server(to)) {
             return;
+        }
+        if view.machine(from).node.is_some_and(|it| it.blocked_since.is_some()) {
+            self.heard_blocked.insert((to, view.machine(from).config.id()), view.clock_of(to));
         }
         for envelope in frames.iter().filter_map(|it| decode_envelope(it).ok()) {
             let asked = envelope.stamp.map_or(0, |it| it.multiplier);
@@ -446,6 +453,13 @@ impl Protocol {
         let Answer { term, at } = *self.answers.get(&(host, id))?;
         let is_recent = view.clock_of(host) <= at.1 + self.lease_max(view) * leases + ON_THE_WAY;
         (is_recent && view.status_of(host)?.term.0 == term).then_some(at.0)
+    }
+
+    /// Returns whether a server that cannot write, and so may answer no request, has lately shown
+    /// the leader on `host` that it is alive.
+    pub(crate) fn is_heard_blocked(&self, view: &View<'_>, host: usize, id: NodeId) -> bool {
+        let patience = self.lease_max(view) * ANSWER_LEASES + FULL_SILENT_FOR + ON_THE_WAY;
+        self.heard_blocked.get(&(host, id)).is_some_and(|at| view.clock_of(host) <= *at + patience)
     }
 
     /// Returns the longest lease that a server may use.
