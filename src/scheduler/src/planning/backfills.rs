@@ -189,7 +189,26 @@ impl Past {
         let keeps_params =
             |time| begun.map_or(!names_params, |it| it.plan.rests.contains_key(&time));
         self.keep_finished_work(&mut plan, (&accounts, &former), keeps_params);
+        self.name_children_left_behind(&mut plan, &accounts);
         Ok(plan)
+    }
+
+    /// Names the children that do not run for a time, because their parent has succeeded alone.
+    fn name_children_left_behind(&self, plan: &mut BackfillPlan, accounts: &Accounts) {
+        let options = &plan.runs.options;
+        if !options.has_children || options.redo == Redo::All {
+            return;
+        }
+        for (time, _) in plan.all.iter().filter(|it| it.1 == Earlier::Succeeded) {
+            let children = self.left_behind(&accounts.with_records(*time, &Values::new()));
+            let Some((first, others)) = children.split_first() else { continue };
+            let more = if others.is_empty() { "" } else { ", and the same for its siblings" };
+            let note = format!(
+                "it ran without its children, which do not follow now: use cronclave job run \
+                 {first} --for {time}{more}"
+            );
+            plan.notes.insert(*time, note);
+        }
     }
 
     /// Leaves out the times that a run with newer defaults has begun. The backfill keeps the values

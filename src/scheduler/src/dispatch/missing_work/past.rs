@@ -45,6 +45,8 @@ pub struct Past {
     followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
     /// The jobs after it that were skipped, each with the time.
     skipped: BTreeSet<(Wall, JobName)>,
+    /// Its own children that are read, each with the times for which a record has a success.
+    children: BTreeMap<JobName, BTreeSet<Wall>>,
     /// The work of the jobs after it that the client cannot see.
     #[doc(hidden)]
     pub hidden: HiddenChildren,
@@ -80,6 +82,7 @@ impl Past {
             pages,
             followed,
             skipped,
+            children: BTreeMap::new(),
             hidden,
             cleared,
             trimmed,
@@ -99,6 +102,9 @@ impl Past {
             all.filter_map(|it| state.job(it)).filter(|it| it.spec.rules().run_on != RunOn::Failure)
         {
             self.unread.push(job.spec.name.clone());
+            if job.spec.rules().parents.contains(&self.job.spec.name) {
+                self.children.entry(job.spec.name.clone()).or_default();
+            }
             self.in_doubt.add_job(&state, job);
             self.add_followers(state.open_of(job));
             add_recalled(&mut self.followed, &state, job);
@@ -130,6 +136,12 @@ impl Past {
             self.in_doubt.add_record(execution);
             if execution.outcome == Outcome::Skipped {
                 self.skipped.insert((execution.time(), execution.job.clone()));
+            }
+            if let Some(times) = self.children.get_mut(&execution.job)
+                && execution.outcome == Outcome::Succeeded
+                && execution.course.step.is_none()
+            {
+                times.insert(execution.time());
             }
             if !may_have_effect(execution) {
                 continue;
@@ -177,6 +189,21 @@ impl Past {
     /// Returns whether a job after this one was skipped for a time, and has done no work for it.
     pub(crate) fn is_blocked(&self, child: &JobName, time: Wall) -> bool {
         self.skipped.contains(&(time, child.clone())) && !self.followers(time).contains(child)
+    }
+
+    /// Returns the children without a success for a time that only runs without children have done.
+    /// No report has that time of theirs, so no rerun finds it.
+    pub(crate) fn left_behind(&self, time: &TimeRecords) -> Vec<&JobName> {
+        let is_alone = |it: &Arc<Execution>| {
+            it.course.request.as_ref().is_some_and(|it| it.is_without_children)
+        };
+        let runs = time.records.iter().filter(|it| it.course.step.is_none());
+        let mut runs = runs.filter(|it| it.outcome == Outcome::Succeeded).peekable();
+        if time.account.has_regular_run() || runs.peek().is_none() || !runs.all(is_alone) {
+            return Vec::new();
+        }
+        let lacking = self.children.iter().filter(|(_, times)| !times.contains(&time.account.time));
+        lacking.map(|(job, _)| job).collect()
     }
 
     /// Checks that `depends_on_past` lets a time run. The leader decides when it is to start.
@@ -382,11 +409,11 @@ impl Past {
         }
         // A further round stays with the run of the root job that has started it.
         let lineage = work.rest.round.as_ref().and_then(|it| it.record.course.lineage.as_ref());
-        let is_apart = |join: &JobName, root| {
+        let is_apart = |edge: (&JobName, &JobName), root| {
             let own = lineage.and_then(|it| it.origins.get(root).copied());
             let (newest, its_time) = state.newest_run(root);
             let run = own.or((its_time == Some(time)).then_some(newest));
-            run.is_none_or(|run| !state.join_holds(join, root, run))
+            run.is_none_or(|run| !state.join_holds(edge, (root, run)))
         };
         let is_decided = |join: &JobName| {
             self.is_blocked(join, time)
@@ -396,7 +423,9 @@ impl Past {
         let is_beside = |join: &JobName, parent: &JobName| {
             let of_parent = state.firsts_of(parent);
             !branch.contains(parent)
-                && roots.iter().any(|root| of_parent.contains(root) && is_apart(join, root))
+                && roots
+                    .iter()
+                    .any(|root| of_parent.contains(root) && is_apart((join, parent), root))
         };
         let join = branch
             .iter()
@@ -404,7 +433,7 @@ impl Past {
             .filter_map(|it| state.job(it))
             .map(|it| &it.spec)
             .find(|spec| {
-                spec.rules().run_on == RunOn::Success
+                spec.rules().run_on != RunOn::Failure
                     && spec.rules().parents.iter().any(|it| is_beside(&spec.name, it))
                     && is_decided(&spec.name)
                     && !work.spared().contains(&spec.name)

@@ -239,9 +239,13 @@ impl State {
         (last.map(|group| group.id).unwrap_or_default(), None)
     }
 
-    /// Returns whether `job` can still match the ends of its parents from the `run` of `first`.
-    pub(crate) fn join_holds(&self, job: &JobName, first: &JobName, run: ExecutionId) -> bool {
-        self.flows.joins().get(job).is_some_and(|join| join.holds(first, run))
+    /// Returns whether `job` can still match the end of `parent` from one run of a first job.
+    pub(crate) fn join_holds(
+        &self,
+        (job, parent): (&JobName, &JobName),
+        origin: (&JobName, ExecutionId),
+    ) -> bool {
+        self.flows.joins().get(job).is_some_and(|join| join.holds(parent, origin, self.run_on(job)))
     }
 
     /// Returns the lineage of a run of `job` that counts for the newest runs of its first jobs.

@@ -484,10 +484,18 @@ impl Join {
         self.open().any(|held| held.end.job == *parent && is_same_run(&held.key, origins))
     }
 
-    /// Returns whether it holds an end from the `run` of `first` that a repair can be matched with.
-    pub(crate) fn holds(&self, first: &JobName, run: ExecutionId) -> bool {
-        let mut held = self.ends.iter().filter(|it| matches!(it.stage, Stage::Open | Stage::Used));
-        held.any(|it| it.key.get(first) == Some(&run))
+    /// Returns whether a further end of another parent can be matched with that of `parent` from
+    /// the `run` of the job `first`.
+    pub(crate) fn holds(
+        &self,
+        parent: &JobName,
+        (first, run): (&JobName, ExecutionId),
+        run_on: RunOn,
+    ) -> bool {
+        let counts =
+            |stage| stage == Stage::Open || (stage, run_on) == (Stage::Used, RunOn::Success);
+        let mut ends = self.ends.iter().filter(|it| it.end.job == *parent && counts(it.stage));
+        ends.any(|it| it.key.get(first) == Some(&run))
     }
 
     /// Notes that a run of a parent that had counted as failed has succeeded.

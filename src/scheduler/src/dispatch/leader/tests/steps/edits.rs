@@ -404,15 +404,38 @@ fn repair_of_a_branch_warns_exactly_if_the_job_that_joins_it_does_not_follow() {
 
 #[test]
 fn repetition_of_a_branch_warns_that_the_job_that_joins_it_does_not_follow() {
-    let (other, join) = (child("other", &["root"]), child("join", &["job", "other"]));
-    let last = child("last", &["job"]);
-    let mut cluster = night(&[daily("root", 13), child("job", &["root"]), other, join, last]);
-    assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), 5);
-    let at = time(NIGHT);
-    let work = cluster.past((at, at)).whole(at, &Values::new(), &Terms::new(false)).unwrap();
-    assert!(work.warning.is_some_and(|it| it.contains("job run join --for")));
-    cluster.ask_for(&json!({}), Some(Arc::new(work.rest)));
-    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["job", "last"]);
+    for (run_on, first_end) in [("success", Outcome::Succeeded), ("completion", Outcome::Failed)] {
+        let (other, mut join) = (child("other", &["root"]), child("join", &["job", "other"]));
+        join["run_on"] = json!(run_on);
+        let mut cluster = night(&[daily("root", 13), child("job", &["root"]), other, join]);
+        let ran = cluster.finish(|it| if it == "job" { first_end } else { Outcome::Succeeded });
+        assert_eq!(ran, ["job", "join", "other", "root"]);
+        let (at, terms) = (time(NIGHT), Terms::new(false));
+        // After the first one, the join holds the end of this branch.
+        for _ in 0..2 {
+            let work = cluster.past((at, at)).whole(at, &Values::new(), &terms).unwrap();
+            assert!(work.warning.is_some_and(|it| it.contains("job run join --for")), "{run_on}");
+            cluster.ask_for(&json!({}), Some(Arc::new(work.rest)));
+            assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["job"]);
+        }
+    }
+}
+
+#[test]
+fn backfill_with_children_names_one_that_an_earlier_backfill_has_left_behind() {
+    let day = "2026-12-01T13:00:00Z";
+    for had_children in [false, true] {
+        let mut cluster = Cluster::new(daily("job", 13));
+        cluster.put(child("next", &["job"]));
+        let mut options = changed!(BackfillOptions::default(), from = time(day), to = time(day));
+        options.has_children = had_children;
+        let past = cluster.past((time(day), time(day)));
+        let plan = past.backfill(options, None, cluster.bench.now.wall).unwrap();
+        cluster.command(RunCommand::Backfill(plan.runs)).unwrap();
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), 1 + usize::from(had_children));
+        let (count, note) = cluster.backfill_notes((day, day), |it| it.has_children = true);
+        assert_eq!((count, note.contains("job run next --for")), (0, !had_children), "{note}");
+    }
 }
 
 #[test]
