@@ -34,7 +34,9 @@ use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::run_lifecycle::Blocker;
 use crate::check::model::state::Model;
 use crate::check::placements::Placements;
-use crate::check::terms::{covers, is_for, is_under, owner, owner_of_node, owns, reaches, team_of};
+use crate::check::terms::{
+    covers, is_for, is_planned_skip, is_under, owner, owner_of_node, owns, reaches, team_of,
+};
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// How often another team may get a shared limit while a run waits for it. The leader may have
@@ -281,7 +283,7 @@ impl TeamRules {
             !(Exemption::ChildOfOtherTeam.allows(is_child(&it.job))
                 || Exemption::CalledInOtherTeam.allows(callers.contains(&&it.job) || is_called(it))
                 || Exemption::StepsFollowRename.allows(follows_rename(it))
-                || Exemption::RerunGoesOn.allows(is_next(it)))
+                || Exemption::RerunGoesOn.allows(is_next(it) || is_planned_skip(before, it)))
         });
         self.count.check(judge, foreign.is_none(), || format!("{team} has caused {foreign:?}"));
         let forgets = |it: &&Change| matches!(it, Change::Forget(job) if !is_own(job.as_str()));

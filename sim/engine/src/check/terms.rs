@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use cronclave_core::history::audit_entry::Author;
 use cronclave_core::id::{ExecutionId, JobName, NodeName};
 use cronclave_core::jobs::access::{Access, Credential, Rank, Role};
+use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::job::{Concurrency, JobSpec};
 use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::jobs::pause_scope::Scope;
@@ -23,6 +24,14 @@ use cronclave_core::time::Wall;
 /// Returns whether the schedule of a job is an interval, which counts from when it was saved.
 pub(crate) fn has_interval(spec: &JobSpec) -> bool {
     spec.schedule.contains("@every") && !spec.schedule.contains(" from ")
+}
+
+/// Returns whether a record is the skip of a run that a rerun had planned in the state `before`.
+/// Such a record does not name its rerun.
+pub(crate) fn is_planned_skip(before: &State, execution: &Execution) -> bool {
+    let rerun = before.backfill_of(&execution.job).and_then(|it| it.rerun.as_ref());
+    execution.outcome == Outcome::Skipped
+        && rerun.is_some_and(|it| it.runs.contains_key(&execution.time()))
 }
 
 /// Returns the team of a job or setting, with its name.

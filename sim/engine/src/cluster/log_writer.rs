@@ -208,7 +208,9 @@ impl Sim {
         let machine = &mut self.machines[index];
         let Some(host) = &mut machine.host else { return };
         host.writer.has_failed = true;
-        if machine.disk_faults.fails_sync || machine.fs.has_dropped_pages() {
+        // A thread can report its failed sync after the disk has become well.
+        let is_sync = error.to_string().ends_with("a simulated sync failed");
+        if is_sync || machine.disk_faults.fails_sync || machine.fs.has_dropped_pages() {
             machine.sync_failed = Some(machine.boots);
         }
         if !machine.fs.is_off() {

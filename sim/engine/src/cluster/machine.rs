@@ -79,6 +79,8 @@ pub(crate) struct Machine {
     pub(crate) has_all_starts: bool,
     /// When its node has last failed to write a snapshot of another server.
     pub(crate) refused_snapshot_at: Option<Mono>,
+    /// When it last rejected a damaged snapshot.
+    pub(crate) rejected_snapshot_at: Option<Mono>,
     /// The number of its slots.
     pub(crate) max_runs: Option<u32>,
     /// The limits of its execution history.
@@ -224,6 +226,7 @@ impl Machine {
             starts: StartRecord::default(),
             has_all_starts: false,
             refused_snapshot_at: None,
+            rejected_snapshot_at: None,
             max_runs: options.max_runs_of(host),
             history: options.history,
             write_last: 0,

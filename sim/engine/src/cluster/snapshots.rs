@@ -59,6 +59,7 @@ impl Sim {
             Ok(Performed::Done(Some(done))) => {
                 if matches!(done, SnapshotDone::Verified(Err(_))) {
                     self.checkers.note(Situation::DamagedSnapshotRejected);
+                    self.machines[index].rejected_snapshot_at = Some(self.now);
                 }
                 if matches!(done, SnapshotDone::Received(Err(_))) {
                     self.machines[index].refused_snapshot_at = Some(self.now);

@@ -61,6 +61,7 @@ impl Cluster for Sim {
             },
             lost_disks: machine.lost_disks,
             refused_snapshot_at: machine.refused_snapshot_at,
+            rejected_snapshot_at: machine.rejected_snapshot_at,
             has_left: machine.has_left,
             is_paused: machine.is_paused,
             is_expelled: machine.is_expelled,

@@ -40,7 +40,9 @@ use super::linearizability::token;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::exemptions::Exemption;
 use crate::check::observations::{Answer, OpId};
-use crate::check::terms::{has_room, owner, owns, pauses_of, rank_for, rank_in_team, role_of};
+use crate::check::terms::{
+    has_room, is_planned_skip, owner, owns, pauses_of, rank_for, rank_in_team, role_of,
+};
 use crate::check::violations::{Count, Judge, Verdict};
 use crate::plan::CHANGING_ZONE;
 
@@ -230,7 +232,8 @@ impl Transactions {
         });
         // The author of an earlier backfill or rerun has asked for its runs.
         let runs = applied.created().filter(|it| it.trigger == Trigger::Manual);
-        let mut runs = runs.filter(|it| it.backfill().is_none_or(|id| id.claim == applied.index));
+        let runs = runs.filter(|it| it.backfill().is_none_or(|id| id.claim == applied.index));
+        let mut runs = runs.filter(|it| !is_planned_skip(before, it));
         let run = runs.find(|it| !may(Rank::Operator, spec_of(&it.job))).map(|it| &it.job);
         let (index, holds) = (applied.index, forbidden.is_none() && run.is_none());
         let holds = holds || Exemption::OlderLevel.allows(before.level() < Level::TRANSACTIONS);

@@ -142,6 +142,8 @@ impl Reruns {
                 self.ended.extend(moved.map(|it| (to.clone(), it)));
                 let moved = self.cleared.remove(from);
                 self.cleared.extend(moved.map(|it| (to.clone(), it)));
+                // The same change can have deleted a job with the new name.
+                self.owed.retain(|(_, job, _)| job != to);
             }
             Change::Put(_) | Change::Did(_) => {}
         }

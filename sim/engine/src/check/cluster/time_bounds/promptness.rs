@@ -27,8 +27,10 @@ pub(crate) fn calm_since(view: &View<'_>) -> Option<Mono> {
     let (options, facts) = (view.options, view.facts);
     let is_light = options.stock == 0 && options.job_bytes == 0 && options.sync.to <= SYNC_MAX;
     let is_plain = (options.tail, options.regions) == (0, 1) && options.stress == Stress::default();
-    let since = facts.health.whole_since?.max(facts.changed).max(view.right_clocks_since()?)
-        + RECOVERY * view.slowness();
+    // A leader replaces a damaged snapshot at most every ten seconds.
+    let rejections = view.machines().filter_map(|it| it.rejected_snapshot_at);
+    let whole = facts.health.whole_since?.max(facts.changed).max(view.right_clocks_since()?);
+    let since = rejections.fold(whole, Mono::max) + RECOVERY * view.slowness();
     (is_light && is_plain && since <= view.now).then_some(since)
 }
 
