@@ -272,7 +272,11 @@ impl Accounts {
         let mut account = Account::new(time, self.params.clone());
         let runs = self.runs_for(time);
         for run in &runs {
-            account.add(RunResults { is_regular: run.is_regular_for(time), ..run.results.clone() });
+            // After the clock was set back, the schedule can miss a time that it has run before.
+            let is_missed_again = run.results.verdict() == Verdict::Missed
+                && account.regular().is_some_and(|it| it.has_run);
+            let is_regular = run.is_regular_for(time) && !is_missed_again;
+            account.add(RunResults { is_regular, ..run.results.clone() });
         }
         self.recalled.add_deleted_runs(&mut account);
         let has_all_runs =
