@@ -308,6 +308,8 @@ impl<'a> JobPeriod<'a> {
             let mut finding = describe(run, self.options.late_after);
             if let Some((end, verdict)) = workflow.and_then(|it| it.delayed.get(&time))
                 && finding.verdict.is_success()
+                // The job may have got its parents since.
+                && first.trigger != Trigger::Schedule
                 && *end <= Some(first.claimed_at)
             {
                 let what = if *verdict == Verdict::Late { "late" } else { "run again" };
