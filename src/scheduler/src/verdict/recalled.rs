@@ -59,7 +59,7 @@ impl Recalled {
     }
 
     /// Returns all runs for a time, oldest first.
-    pub(super) fn runs_for(&self, time: Wall) -> impl Iterator<Item = &RunResults> {
+    pub(crate) fn runs_for(&self, time: Wall) -> impl Iterator<Item = &RunResults> {
         let account = self.accounts.as_ref().and_then(|it| it.at(time));
         account.into_iter().flat_map(|it| &it.runs).filter(|run| Some(run.id) >= self.from)
     }

@@ -256,12 +256,24 @@ impl State {
             if let Change::Put(execution) = &turn.changes[at]
                 && execution.course.step.is_none()
                 && execution.outcome != Outcome::Skipped
-                && (may_be_for_past_time(execution) || self.has_planned_run(execution))
+                && (may_be_for_past_time(execution)
+                    || self.has_planned_run(execution)
+                    || self.follows_failed_run(execution))
             {
                 let execution = Arc::clone(execution);
                 self.note_amendment(turn, &execution);
             }
         }
+    }
+
+    /// Returns whether a job with several root jobs has run again for a time that had failed: each
+    /// of these roots can decide about the same time.
+    fn follows_failed_run(&self, execution: &Execution) -> bool {
+        self.level >= Level::AMENDED_TIMES
+            && self.firsts_of(&execution.job).len() > 1
+            && self.job_of(execution).is_some_and(|job| {
+                self.recalled(&job).runs_for(execution.time()).any(|it| it.id < execution.group)
+            })
     }
 
     /// Returns whether a rerun has still to start a run for the job and the time of a record.

@@ -11,6 +11,7 @@ use crate::model::access::{Rank, Role};
 use crate::model::backfill::{BackfillOptions, Redo};
 use crate::model::workflow_run::RepeatFrom;
 use crate::planning::report::{Options, Reporter};
+use crate::planning::reruns::Selection;
 use crate::verdict::Verdict;
 
 fn with_steps(steps: Value) -> Value {
@@ -503,6 +504,45 @@ fn rerun_of_a_tolerated_failure_leaves_its_night_on_time() {
     }
     let counts = &reporter.finish().jobs[0].counts;
     assert_eq!(counts.get(&Verdict::OnTime), Some(&1), "{counts:?}");
+}
+
+#[test]
+fn run_by_its_own_schedule_stays_on_time_when_the_job_gets_a_parent() {
+    let mut cluster = night(&[daily("root", 13), daily("job", 13)]);
+    cluster.fail("root");
+    cluster.succeed("job");
+    cluster.pass(HOUR);
+    cluster.repair("rerun", time(NIGHT), false).unwrap();
+    cluster.succeed("root");
+    cluster.put(child("job", &["root"]));
+    let (state, at) = (&cluster.bench.state, time(NIGHT));
+    let options = Options::new(at, at, state.default_zone(), Role::whole(Rank::Admin));
+    let mut reporter = Reporter::new(state, options, cluster.bench.now.wall).unwrap();
+    while let Some((job, select)) = reporter.next_query() {
+        let mut page = cluster.store.page(&Query { job, open: Vec::new(), select }).unwrap();
+        // Without its records, nothing says when the root job has ended.
+        page.rows.retain(|it| it.job != job_name("root"));
+        reporter.read(page).unwrap();
+    }
+    let all = reporter.finish().jobs;
+    let count = |job, verdict| all.iter().find(|it| it.job == job)?.counts.get(&verdict).copied();
+    assert_eq!([count("root", Verdict::MadeUp), count("job", Verdict::OnTime)], [Some(1); 2]);
+}
+
+#[test]
+fn plan_is_outdated_if_a_second_root_job_lets_a_child_do_the_same_time() {
+    let (join, mut job) = (child("join", &["root", "other"]), child("job", &["join"]));
+    job["run_on"] = json!("completion");
+    let mut cluster = night(&[daily("root", 13), daily("other", 13), join, job]);
+    cluster.fail("other");
+    cluster.fail("job");
+    let mut selection = Selection::new(time(NIGHT), time(NIGHT));
+    selection.jobs = vec!["job".to_owned()];
+    let plan = cluster.planner(selection).finish();
+    assert_eq!(plan.total, 1);
+    cluster.fail("root");
+    cluster.succeed("job");
+    assert_eq!(cluster.command(RunCommand::Rerun(plan.command)), Err(Reject::Changed));
 }
 
 #[test]
