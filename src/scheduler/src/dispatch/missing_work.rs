@@ -21,6 +21,7 @@ mod children_in_doubt;
 mod cleared_children;
 mod former_days;
 mod hidden_children;
+mod joins;
 mod past;
 mod recorded_times;
 mod terms;

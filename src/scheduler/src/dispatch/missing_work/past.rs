@@ -42,7 +42,7 @@ pub struct Past {
     /// The records of the job itself.
     pub pages: Vec<Page>,
     /// The jobs after it that have done work for each time, and whether all of that was lost.
-    followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
+    pub(super) followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
     /// The jobs after it that were skipped, each with the time.
     skipped: BTreeSet<(Wall, JobName)>,
     /// Its own children that are read, each with the times for which a record has a success.
@@ -397,55 +397,6 @@ impl Past {
         }
         self.warn_of_joins(&mut work, account.time);
         work.complete().map(Some)
-    }
-
-    /// Names a job that waits for this child and for another branch from the same root job, and has
-    /// been decided for this time. It follows only while it holds the ends of that other branch.
-    fn warn_of_joins(&self, work: &mut Work, time: Wall) {
-        let (state, own) = (&self.state, &self.job.spec.name);
-        let roots = state.firsts_of(own);
-        if roots.contains(own) {
-            return;
-        }
-        // A further round stays with the run of the root job that has started it.
-        let lineage = work.rest.round.as_ref().and_then(|it| it.record.course.lineage.as_ref());
-        let is_apart = |edge: (&JobName, &JobName), root| {
-            let own = lineage.and_then(|it| it.origins.get(root).copied());
-            let (newest, its_time) = state.newest_run(root);
-            let run = own.or((its_time == Some(time)).then_some(newest));
-            run.is_none_or(|run| !state.join_holds(edge, (root, run)))
-        };
-        let is_decided = |join: &JobName| {
-            self.is_blocked(join, time)
-                || self.followed.get(&time).is_some_and(|it| it.contains_key(join))
-        };
-        let branch = BTreeSet::from_iter(state.with_descendants(std::iter::once(own)));
-        let is_beside = |join: &JobName, parent: &JobName| {
-            let of_parent = state.firsts_of(parent);
-            !branch.contains(parent)
-                && roots
-                    .iter()
-                    .any(|root| of_parent.contains(root) && is_apart((join, parent), root))
-        };
-        let join = branch
-            .iter()
-            .filter(|it| *it != own)
-            .filter_map(|it| state.job(it))
-            .map(|it| &it.spec)
-            .find(|spec| {
-                spec.rules().run_on != RunOn::Failure
-                    && spec.rules().parents.iter().any(|it| is_beside(&spec.name, it))
-                    && is_decided(&spec.name)
-                    && !work.spared().contains(&spec.name)
-            });
-        let warning = join.map(|it| {
-            let name = &it.name;
-            format!(
-                "the job {name} has other parents too, so it does not follow this run: afterwards, \
-                 use cronclave job run {name} --for {time}"
-            )
-        });
-        work.warning = work.warning.take().into_iter().chain(warning).reduce(|a, b| a + "; " + &b);
     }
 
     /// Returns the warning about the children that follow a time without any record.
