@@ -21,6 +21,7 @@ mod toml_text;
 pub(crate) mod trial;
 mod validate;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -313,8 +314,8 @@ impl Applier<'_> {
             say(&plan_text::plan(&plan));
         }
         let changes = list(&plan["changes"]);
-        let deleted = changes.iter().filter(|change| change["action"] == "delete").count();
-        let saved = changes.len() - deleted;
+        let deleted = count_deletions(changes);
+        let saved = changes.iter().filter(|change| change["action"] != "delete").count();
         if changes.is_empty() && plan["hidden"].as_u64().unwrap_or(0) == 0 {
             let is_new = !saving.dry_run && has_new_layout(&plan, &body);
             let stored = if is_new { self.save_sources(&body) } else { String::new() };
@@ -492,6 +493,19 @@ impl Applier<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the number of entries that are deleted. A pause that follows its renamed job is none.
+fn count_deletions(changes: &[Value]) -> usize {
+    let pauses = changes.iter().filter(|it| it["kind"] == "pause" && it["action"] == "create");
+    let paused = BTreeSet::from_iter(pauses.map(|it| text(it, "name")));
+    let renamed = changes.iter().filter(|it| paused.contains(&format!("job {}", text(it, "name"))));
+    let moved = BTreeSet::from_iter(renamed.filter_map(|it| it["renamed_from"].as_str()));
+    let is_moved = |it: &Value| {
+        let job = it["name"].as_str().and_then(|name| name.strip_prefix("job "));
+        it["kind"] == "pause" && job.is_some_and(|job| moved.contains(job))
+    };
+    changes.iter().filter(|it| it["action"] == "delete" && !is_moved(it)).count()
 }
 
 /// Returns whether the texts in `body` may be new, although its plan has no changes.

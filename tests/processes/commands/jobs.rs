@@ -133,3 +133,21 @@ fn lists_show_the_zone_the_duration_and_the_local_day() {
     assert_eq!(cell(&running, "usual", "SCHEDULED"), "2026-01-01T00:00:00+05:30");
     shell.say(&["job", "cancel", "usual", cell(&running, "usual", "ID")]);
 }
+
+#[test]
+fn rename_of_a_paused_job_is_no_deletion_that_needs_consent() {
+    let cluster = Cluster::start(1, 0);
+    let shell = Shell::of(&cluster);
+    let job = r#"{"name":"a","schedule":"@manually","executor":"shell",
+                  "executor_config":{"command":"true"}}"#;
+    assert_eq!(cluster.post(0, "/v1/jobs", job).expect("it answers").status, 201);
+    shell.say(&words("pause --job a"));
+    for (line, paused) in [("job rename a b", "job b"), ("undo", "job a")] {
+        shell.say(&words(line));
+        assert!(shell.say(&["pauses"]).contains(paused), "{line}");
+    }
+    // This would delete the pause.
+    shell.say(&words("resume --job a"));
+    shell.say(&words("pause --job a"));
+    assert!(shell.fail(&["undo"], 1).contains("add --yes"));
+}
