@@ -41,7 +41,7 @@ pub(super) struct Writer {
     /// Whether a sync is in progress.
     is_syncing: bool,
     /// Whether the node knows that the disk is full.
-    told_full: bool,
+    pub(super) told_full: bool,
     is_sealed: bool,
     /// Whether the node knows that a sync failed. It must stop then.
     pub(super) has_failed: bool,

@@ -74,6 +74,7 @@ impl Cluster for Sim {
                 history: machine.store(),
                 is_stopping: node.stops.is_some(),
                 received: node.received,
+                is_full: node.writer.told_full,
                 blocked_since: node.writer.blocked_since(STALLED_AFTER),
                 has_blocked_thread: node.archive.blocked.has_any(),
             }),

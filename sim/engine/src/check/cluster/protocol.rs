@@ -46,8 +46,8 @@ pub(crate) struct Protocol {
     reads: BTreeMap<(usize, u64, u64), (Mono, Option<LogIndex>)>,
     /// The last answer of each server to the leader on a machine.
     answers: BTreeMap<(usize, NodeId), Answer>,
-    /// When each server last wrote to a machine while its disk was blocked, by that one's clock.
-    heard_blocked: BTreeMap<(usize, NodeId), Mono>,
+    /// When each server last wrote to a machine while its disk was full, by that one's clock.
+    heard_full: BTreeMap<(usize, NodeId), Mono>,
     /// The last answers that were sent over a cut link, by sender and receiver.
     held: BTreeMap<(usize, usize), Answer>,
     servers: BTreeMap<usize, Server>,
@@ -177,8 +177,8 @@ impl Protocol {
         if !(view.is_watched && is_server(from) && is_server(to)) {
             return;
         }
-        if view.machine(from).node.is_some_and(|it| it.blocked_since.is_some()) {
-            self.heard_blocked.insert((to, view.machine(from).config.id()), view.clock_of(to));
+        if view.machine(from).node.is_some_and(|it| it.is_full) {
+            self.heard_full.insert((to, view.machine(from).config.id()), view.clock_of(to));
         }
         for envelope in frames.iter().filter_map(|it| decode_envelope(it).ok()) {
             let asked = envelope.stamp.map_or(0, |it| it.multiplier);
@@ -455,11 +455,11 @@ impl Protocol {
         (is_recent && view.status_of(host)?.term.0 == term).then_some(at.0)
     }
 
-    /// Returns whether a server that cannot write, and so may answer no request, has lately shown
+    /// Returns whether a server with a full disk, which may answer no request, has lately shown
     /// the leader on `host` that it is alive.
-    pub(crate) fn is_heard_blocked(&self, view: &View<'_>, host: usize, id: NodeId) -> bool {
+    pub(crate) fn is_heard_full(&self, view: &View<'_>, host: usize, id: NodeId) -> bool {
         let patience = self.lease_max(view) * ANSWER_LEASES + FULL_SILENT_FOR + ON_THE_WAY;
-        self.heard_blocked.get(&(host, id)).is_some_and(|at| view.clock_of(host) <= *at + patience)
+        self.heard_full.get(&(host, id)).is_some_and(|at| view.clock_of(host) <= *at + patience)
     }
 
     /// Returns the longest lease that a server may use.

@@ -186,6 +186,8 @@ pub(crate) struct RunningNode<'a> {
     pub(crate) is_stopping: bool,
     /// The position of the last part of a snapshot that has arrived.
     pub(crate) received: u64,
+    /// Whether a write of its log waits for space.
+    pub(crate) is_full: bool,
     /// Since when its disk is full, or when its current write has taken [`STALLED_AFTER`].
     pub(crate) blocked_since: Option<Mono>,
     /// Whether a thread of its storage waits for a hanging volume.

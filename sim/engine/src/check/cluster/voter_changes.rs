@@ -39,8 +39,8 @@ struct Member {
     is_leader: bool,
     /// Its last answer to this leader, if that is recent.
     answered: Option<Mono>,
-    /// Whether it has lately sent the leader anything while its disk was blocked.
-    is_heard_blocked: bool,
+    /// Whether it has lately sent the leader anything while its disk was full.
+    is_heard_full: bool,
     is_unhealthy: bool,
     has_caught_up: bool,
     /// For how long it may have been silent.
@@ -175,7 +175,7 @@ impl VoterChanges {
             } else {
                 protocol.answered_within(view, leader, id, ANSWER_LEASES)
             },
-            is_heard_blocked: protocol.is_heard_blocked(view, leader, id),
+            is_heard_full: protocol.is_heard_full(view, leader, id),
             is_unhealthy: host.is_some_and(|it| protocol.is_known_unhealthy(view, it)),
             has_caught_up: joined.is_none_or(|index| view.log.had_durably(id, index)),
             silence: steady.map_or(Duration::MAX, |at| view.now.saturating_since(*at)),
@@ -230,7 +230,7 @@ fn check_change(
         require(supports(*id), "gives a vote to a server that is silent or not healthy")?;
         require(members[id].has_caught_up, "gives a vote to a server that has not caught up")?;
     }
-    let all_answer = members.values().all(|it| it.answered.is_some() || it.is_heard_blocked);
+    let all_answer = members.values().all(|it| it.answered.is_some() || it.is_heard_full);
     require(all_answer || new.len() <= old.len(), "adds a vote beside a silent voter")?;
     require(
         is_majority(old, supports) && is_majority(new, supports),
