@@ -22,6 +22,7 @@ mod cleared_children;
 mod former_days;
 mod hidden_children;
 mod joins;
+mod left_behind;
 mod past;
 mod recorded_times;
 mod terms;

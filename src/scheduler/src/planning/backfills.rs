@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::reruns::LEN_MAX;
+use super::reruns::{LEN_MAX, Selection};
 use crate::codec::encode;
 use crate::dispatch::missing_work::{FormerTimes, Past, Repetition, Terms, Work};
 use crate::dispatch::timing::{Schedules, parse_in};
 use crate::history::query::Page;
+use crate::model::access::Role;
 use crate::model::backfill::{
     AT_ONCE_MAX, Backfill, BackfillOptions, BackfillTimes, Redo, TIMES_MAX,
 };
@@ -79,6 +80,18 @@ pub struct BackfillPlan {
     /// The work of the times that have run before, or why they are left out.
     #[doc(hidden)]
     pub notes: BTreeMap<Wall, String>,
+    /// The times that an earlier backfill has done without children, which can follow now.
+    unfollowed: BTreeSet<Wall>,
+}
+
+impl BackfillPlan {
+    /// Selects the missing work of the child jobs, for the times that the backfill leaves out.
+    #[doc(hidden)]
+    pub fn children(&self, state: &State, role: &Role) -> Option<Selection> {
+        let mut selection = Selection::for_children(state, &self.runs, role)?;
+        selection.unfollowed.clone_from(&self.unfollowed);
+        Some(selection)
+    }
 }
 
 /// Returns the plan for a backfill of `job`. `history` has the pages of
@@ -180,7 +193,8 @@ impl Past {
         }
         let runs =
             BackfillTimes::new(job.spec.name.clone(), job.revision, options, Arc::new(times));
-        let mut plan = BackfillPlan { runs, all, notes: BTreeMap::new() };
+        let mut plan =
+            BackfillPlan { runs, all, notes: BTreeMap::new(), unfollowed: BTreeSet::new() };
         if let Some(begun) = begun {
             self.leave_out_overtaken(&mut plan, begun, &accounts);
             self.check_resume(&plan.runs, (&accounts, &former))?;
@@ -189,25 +203,22 @@ impl Past {
         let keeps_params =
             |time| begun.map_or(!names_params, |it| it.plan.rests.contains_key(&time));
         self.keep_finished_work(&mut plan, (&accounts, &former), keeps_params);
-        self.name_children_left_behind(&mut plan, &accounts);
+        if begun.is_none() {
+            self.find_children_left_behind(&mut plan, &accounts);
+        }
         Ok(plan)
     }
 
-    /// Names the children that do not run for a time, because their parent has succeeded alone.
-    fn name_children_left_behind(&self, plan: &mut BackfillPlan, accounts: &Accounts) {
+    /// Finds the times for which the job has succeeded, and its children have not followed.
+    fn find_children_left_behind(&self, plan: &mut BackfillPlan, accounts: &Accounts) {
         let options = &plan.runs.options;
-        if !options.has_children || options.redo == Redo::All {
+        if !options.has_children || options.redo != Redo::Failed {
             return;
         }
         for (time, _) in plan.all.iter().filter(|it| it.1 == Earlier::Succeeded) {
-            let children = self.left_behind(&accounts.with_records(*time, &Values::new()));
-            let Some((first, others)) = children.split_first() else { continue };
-            let more = if others.is_empty() { "" } else { ", and the same for its siblings" };
-            let note = format!(
-                "it ran without its children, which do not follow now: use cronclave job run \
-                 {first} --for {time}{more}"
-            );
-            plan.notes.insert(*time, note);
+            let (follow, note) = self.left_behind(&accounts.with_records(*time, &Values::new()));
+            plan.unfollowed.extend(follow.then_some(*time));
+            plan.notes.extend(note.map(|it| (*time, it)));
         }
     }
 

@@ -82,6 +82,8 @@ pub struct Options {
     pub(super) names: Option<BTreeSet<JobName>>,
     /// Whether the accounts also have the unknown times with a record of their own.
     pub(super) has_recorded_unknown: bool,
+    /// The times that count as skipped for a child without a regular run.
+    pub(super) unfollowed: BTreeSet<Wall>,
 }
 
 impl Options {
@@ -99,6 +101,7 @@ impl Options {
             details: None,
             names: None,
             has_recorded_unknown: false,
+            unfollowed: BTreeSet::new(),
         }
     }
 
@@ -311,6 +314,7 @@ impl Reporter {
             && (life.begins_by(self.options.to)
                 || life.job.iter().any(|it| !self.state.lost_backfills(it, period).is_empty())
                 || !records.all.is_empty()
+                || (task.child.is_some() && !self.options.unfollowed.is_empty())
                 || !verdicts.gaps.is_empty())
         {
             let summary = Summary { verdicts: &mut verdicts, lines_left: &mut self.lines_left };

@@ -184,6 +184,7 @@ impl Planner {
         let Times { state, role, now, .. } = &self.times;
         let mut options = Options::new(from, to, state.default_zone(), role.clone());
         (options.names, options.details) = (Some(jobs), Some(verdicts));
+        options.unfollowed.clone_from(&self.times.selection.unfollowed);
         options.has_recorded_unknown =
             matches!(reading, Reading::Failures) && self.times.selection.includes_lost;
         self.report = Some((reading, Reporter::new(state, options, *now)?.with_accounts()));

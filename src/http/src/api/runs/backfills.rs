@@ -17,7 +17,6 @@ use cronclave_schedule::{Zone, values};
 use cronclave_scheduler::dispatch::run_times::period;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::planning::backfills::{BackfillPlan, Earlier};
-use cronclave_scheduler::planning::reruns::Selection;
 use cronclave_scheduler::planning::reruns::result::RerunPlan;
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::Reject;
@@ -207,7 +206,7 @@ pub(crate) async fn create(
         }
         let zone = time_zone_of(&view.state, &job.spec);
         let plan = plan(&asked, &view, job, body.options(&zone, asked.begun)?, None).await?;
-        let children = Selection::for_children(&view.state, &plan.runs, &asked.caller.role);
+        let children = plan.children(&view.state, &asked.caller.role);
         let children_rerun = match children {
             Some(it) => Some(missing_work::plan_for(&asked, &view.state, it).await?)
                 .filter(|it| it.total > 0),

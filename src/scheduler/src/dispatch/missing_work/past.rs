@@ -45,8 +45,8 @@ pub struct Past {
     pub(super) followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
     /// The jobs after it that were skipped, each with the time.
     skipped: BTreeSet<(Wall, JobName)>,
-    /// Its own children that are read, each with the times for which a record has a success.
-    children: BTreeMap<JobName, BTreeSet<Wall>>,
+    /// Its own children that are read and have no other root job, each with its recorded times.
+    pub(super) children: BTreeMap<JobName, BTreeSet<Wall>>,
     /// The work of the jobs after it that the client cannot see.
     #[doc(hidden)]
     pub hidden: HiddenChildren,
@@ -102,7 +102,9 @@ impl Past {
             all.filter_map(|it| state.job(it)).filter(|it| it.spec.rules().run_on != RunOn::Failure)
         {
             self.unread.push(job.spec.name.clone());
-            if job.spec.rules().parents.contains(&self.job.spec.name) {
+            if job.spec.rules().parents.contains(&self.job.spec.name)
+                && state.firsts_of(&job.spec.name).len() == 1
+            {
                 self.children.entry(job.spec.name.clone()).or_default();
             }
             self.in_doubt.add_job(&state, job);
@@ -137,10 +139,7 @@ impl Past {
             if execution.outcome == Outcome::Skipped {
                 self.skipped.insert((execution.time(), execution.job.clone()));
             }
-            if let Some(times) = self.children.get_mut(&execution.job)
-                && execution.outcome == Outcome::Succeeded
-                && execution.course.step.is_none()
-            {
+            if let Some(times) = self.children.get_mut(&execution.job) {
                 times.insert(execution.time());
             }
             if !may_have_effect(execution) {
@@ -189,21 +188,6 @@ impl Past {
     /// Returns whether a job after this one was skipped for a time, and has done no work for it.
     pub(crate) fn is_blocked(&self, child: &JobName, time: Wall) -> bool {
         self.skipped.contains(&(time, child.clone())) && !self.followers(time).contains(child)
-    }
-
-    /// Returns the children without a success for a time that only runs without children have done.
-    /// No report has that time of theirs, so no rerun finds it.
-    pub(crate) fn left_behind(&self, time: &TimeRecords) -> Vec<&JobName> {
-        let is_alone = |it: &Arc<Execution>| {
-            it.course.request.as_ref().is_some_and(|it| it.is_without_children)
-        };
-        let runs = time.records.iter().filter(|it| it.course.step.is_none());
-        let mut runs = runs.filter(|it| it.outcome == Outcome::Succeeded).peekable();
-        if time.account.has_regular_run() || runs.peek().is_none() || !runs.all(is_alone) {
-            return Vec::new();
-        }
-        let lacking = self.children.iter().filter(|(_, times)| !times.contains(&time.account.time));
-        lacking.map(|(job, _)| job).collect()
     }
 
     /// Checks that `depends_on_past` lets a time run. The leader decides when it is to start.
@@ -419,7 +403,7 @@ impl Past {
     /// Asks for consent if a child would follow whose history may not cover a time with `records`.
     /// A time before the whole history only gets a warning, because it may never have run, unless
     /// the state has `recalled` its regular run.
-    fn check_cleared<'a>(
+    pub(super) fn check_cleared<'a>(
         &self,
         work: &mut Work,
         (time, recalled): (Wall, Option<ExecutionId>),

@@ -106,6 +106,9 @@ impl<'a> JobPeriod<'a> {
                 verdicts.findings.set(part, count.filter(|_| part == *range), finding.clone());
             }
         }
+        if first.is_some() {
+            verdicts.add_unfollowed();
+        }
         verdicts.add_lost_backfills();
         verdicts.add_deleted_runs(workflow);
         verdicts.add_regular_runs(workflow);
@@ -264,6 +267,16 @@ impl<'a> JobPeriod<'a> {
             let late = job.late.spans.iter().map(|span| (span.first, span.last.min(until)));
             for range in late.chain([(job.cursor + TICK, until)]) {
                 self.findings.set(range, None, Finding::new(Verdict::Unknown, MAY_HAVE_RUN));
+            }
+        }
+    }
+
+    /// Adds the times of a child for which its root job has run without it.
+    fn add_unfollowed(&mut self) {
+        for &time in &self.options.unfollowed {
+            if self.findings.at(time).is_none_or(|it| it.finding.verdict != Verdict::Pending) {
+                let finding = Finding::new(Verdict::Skipped, "its root job has run without it");
+                self.findings.set((time, time), Some(1), finding);
             }
         }
     }

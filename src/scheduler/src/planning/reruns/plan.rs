@@ -219,7 +219,9 @@ impl Draft<'_> {
         match worst {
             _ if !is_wanted && planned().next().is_none() => return None,
             Parent::NoCause
-                if !times.selection.includes_skipped && !times.is_in_doubt(work.time) =>
+                if !times.selection.includes_skipped
+                    && !times.is_in_doubt(work.time)
+                    && !times.selection.unfollowed.contains(&time) =>
             {
                 return work.leave_out(LeftOut::Skipped);
             }

@@ -52,6 +52,8 @@ pub struct Selection {
     pub(super) lists_unknown: bool,
     /// The times for which the jobs follow a backfill instead.
     pub(super) except: BTreeSet<Wall>,
+    /// The times for which their root job has succeeded without them.
+    pub(in crate::planning) unfollowed: BTreeSet<Wall>,
 }
 
 impl Selection {

@@ -8,6 +8,7 @@ mod doubt_by_name;
 mod edits;
 mod kept_days;
 mod later_changes;
+mod left_behind;
 mod links;
 mod missing_work;
 mod repeats;
@@ -194,15 +195,24 @@ impl Cluster {
         self.try_ask_for(asked, rest).unwrap()
     }
 
-    #[expect(clippy::unwrap_in_result, reason = "the error is that of the command")]
     fn try_ask_for(&mut self, asked: &Value, rest: Option<Arc<Rest>>) -> Result<Rows, Reject> {
-        let (job, now) = (self.job(), self.bench.now.wall);
+        self.ask_job_for(&self.job(), asked, rest)
+    }
+
+    #[expect(clippy::unwrap_in_result, reason = "the error is that of the command")]
+    fn ask_job_for(
+        &mut self,
+        job: &Arc<Job>,
+        asked: &Value,
+        rest: Option<Arc<Rest>>,
+    ) -> Result<Rows, Reject> {
+        let now = self.bench.now.wall;
         let given = asked.get("params").map(values).unwrap_or_default();
         let meant =
-            || asked["for"].as_str().map(|it| meant_by(&self.bench.state, &job, it, now).unwrap());
+            || asked["for"].as_str().map(|it| meant_by(&self.bench.state, job, it, now).unwrap());
         let time = rest.as_ref().and_then(|it| it.request.time).or_else(meant);
         let params = job.spec.rules().params.of_run(&given).unwrap();
-        let mut claim = self.bench.leader.claim_manual(now, &job, &self.bench.nodes).unwrap();
+        let mut claim = self.bench.leader.claim_manual(now, job, &self.bench.nodes).unwrap();
         let Plan::Run(targets) = claim.plan else { panic!("{claim:?}") };
         let request = Arc::new(changed!(RunRequest::default(), time = time, params = params));
         let (is_forced, id) = (asked["force"] == true, asked["id"].as_str().unwrap_or("").into());

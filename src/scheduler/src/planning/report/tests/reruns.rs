@@ -7,8 +7,9 @@ use crate::model::nodes::{NodeNews, NodeProfile};
 use crate::model::notifications::{Notify, Occasion};
 use crate::model::run_details::RunRequest;
 use crate::model::run_status::JobStatus;
-use crate::model::run_values::Datum;
+use crate::model::run_values::{Datum, Values};
 use crate::state::claim::{Asked, Plan};
+use crate::verdict::Accounts;
 
 /// Returns a world with the job `a`, which is due every ten minutes, and a pager.
 fn world_with(limits: Limits, mut fields: Value) -> World {
@@ -160,6 +161,23 @@ fn failure_under_a_fast_clock_that_outlives_its_rerun_is_unknown() {
         crate::state::tests::forget_accounts(&mut world.state);
         assert_eq!(counts(&world.report(10, 10).jobs[0]), expected);
     }
+}
+
+#[test]
+fn time_stays_done_if_an_interval_misses_it_after_the_clock_went_back_and_forward() {
+    let mut world = World::new(Limits::default());
+    world.put("a", &json!({ "schedule": "@every 10m", "misfire": "latest" }));
+    world.succeed_at([10, 20, 30, 35]);
+    for to in [-25, 45] {
+        world.apply(Command::SetClock { to: minute(to) });
+        world.succeed_at([to]);
+    }
+    let select = Select::Scheduled { from: minute(20), to: minute(20), after: None };
+    let page = world.page(name("a"), select);
+    let outcomes = Vec::from_iter(page.rows.iter().map(|it| it.outcome));
+    assert_eq!(outcomes, [Succeeded, Outcome::Missed]);
+    let accounts = Accounts::of(&[page], std::iter::empty(), Values::new());
+    assert_eq!(accounts.at(minute(20)).verdict(), Verdict::OnTime);
 }
 
 #[test]

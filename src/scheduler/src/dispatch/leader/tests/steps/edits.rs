@@ -423,23 +423,6 @@ fn repetition_of_a_branch_warns_that_the_job_that_joins_it_does_not_follow() {
 }
 
 #[test]
-fn backfill_with_children_names_one_that_an_earlier_backfill_has_left_behind() {
-    let day = "2026-12-01T13:00:00Z";
-    for had_children in [false, true] {
-        let mut cluster = Cluster::new(daily("job", 13));
-        cluster.put(child("next", &["job"]));
-        let mut options = changed!(BackfillOptions::default(), from = time(day), to = time(day));
-        options.has_children = had_children;
-        let past = cluster.past((time(day), time(day)));
-        let plan = past.backfill(options, None, cluster.bench.now.wall).unwrap();
-        cluster.command(RunCommand::Backfill(plan.runs)).unwrap();
-        assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), 1 + usize::from(had_children));
-        let (count, note) = cluster.backfill_notes((day, day), |it| it.has_children = true);
-        assert_eq!((count, note.contains("job run next --for")), (0, !had_children), "{note}");
-    }
-}
-
-#[test]
 fn rerun_gives_the_results_of_a_parent_to_a_workflow_that_has_run_before_it() {
     let mut job = child("job", &["root"]);
     job["steps"] = json!([{ "name": "ping" }, { "name": "load" }]);
