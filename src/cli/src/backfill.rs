@@ -252,6 +252,18 @@ pub(super) fn follow(
     Ok(it)
 }
 
+/// Returns the table of the work of child jobs that is missing, and does not run.
+fn left_out_children(left_out: &Value) -> String {
+    let lost = "lost, and may have had its effect; check it, then add --lost";
+    let lost = list(&left_out["lost"]["times"]).iter().map(|it| (it, lost.to_owned()));
+    let blocked = list(&left_out["blocked"]["times"]).iter().map(|it| (it, text(it, "reason")));
+    let rows = lost.chain(blocked).map(|(it, why)| vec![text(it, "job"), text(it, "time"), why]);
+    match Vec::from_iter(rows.take(LISTED_MAX)) {
+        rows if rows.is_empty() => String::new(),
+        rows => table(&["CHILD JOB", "SCHEDULED TIME", "LEFT OUT BECAUSE"], rows),
+    }
+}
+
 fn plan_text(plan: &Value) -> String {
     let rows = list(&plan["times"]).iter().take(LISTED_MAX).map(|time| {
         let action = if time["runs"] == true { "run" } else { "leave out" };
@@ -279,6 +291,7 @@ fn plan_text(plan: &Value) -> String {
         let rows = crate::cluster_client::rows(&first, &["job", "time", "verdict", "work"]);
         all += &table(&["CHILD JOB", "SCHEDULED TIME", "RESULT", "WORK"], rows);
     }
+    all += &left_out_children(&plan["children_rerun"]["left_out"]);
     let order = if plan["newest_first"] == true { "newest" } else { "oldest" };
     let children = if plan["children"] == true { ", with child jobs" } else { "" };
     all + &format!(

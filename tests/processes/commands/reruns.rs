@@ -195,6 +195,27 @@ fn a_workflow_that_has_run_before_its_parent_gets_the_results_in_its_next_round(
 }
 
 #[test]
+fn a_backfill_with_children_runs_those_that_an_earlier_one_has_left_behind() {
+    let nights = Nights::start();
+    let (fetch, load) = (nights.work("fetch", ""), nights.work("load", "$CRONCLAVE_DATE"));
+    nights.save(&json!({
+        "name": "fetch", "schedule": "@yearly", "executor": "shell", "executor_config": fetch,
+    }));
+    nights.save(&json!({
+        "name": "load", "parents": ["fetch"], "executor": "shell", "executor_config": load,
+    }));
+    let backfill = "job backfill fetch --from 2024-01-01 --to 2024-01-01 --yes";
+    nights.check(backfill, 0, &["fetch"]);
+    let with_children = format!("{backfill} --children");
+    nights.shell.say(&["pause", "--job", "load"]);
+    let plan = nights.shell.say(&Vec::from_iter(with_children.split(' ')));
+    assert!(plan.contains("LEFT OUT BECAUSE") && plan.contains("paused"), "{plan}");
+    nights.shell.say(&["resume", "--job", "load"]);
+    nights.check(&with_children, 0, &["load 2024-01-01"]);
+    nights.check(&with_children, 0, &[]);
+}
+
+#[test]
 fn a_wait_learns_of_the_success_that_deletes_an_ephemeral_job() {
     let nights = Nights::start();
     let work = nights.work("once", "");

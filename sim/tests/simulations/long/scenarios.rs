@@ -36,6 +36,7 @@ scenarios! {
     edits_and_listed_repeats,
     whole_repairs,
     repairs_after_clear_history,
+    children_catch_up,
     steps_without_results,
     repairs_after_a_recovery,
     retries_after_a_recovery,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::report::Unfollowed;
 use super::reruns::{LEN_MAX, Selection};
 use crate::codec::encode;
 use crate::dispatch::missing_work::{FormerTimes, Past, Repetition, Terms, Work};
@@ -80,8 +81,8 @@ pub struct BackfillPlan {
     /// The work of the times that have run before, or why they are left out.
     #[doc(hidden)]
     pub notes: BTreeMap<Wall, String>,
-    /// The times that an earlier backfill has done without children, which can follow now.
-    unfollowed: BTreeSet<Wall>,
+    /// The times that an earlier backfill has done without children.
+    unfollowed: Unfollowed,
 }
 
 impl BackfillPlan {
@@ -194,7 +195,7 @@ impl Past {
         let runs =
             BackfillTimes::new(job.spec.name.clone(), job.revision, options, Arc::new(times));
         let mut plan =
-            BackfillPlan { runs, all, notes: BTreeMap::new(), unfollowed: BTreeSet::new() };
+            BackfillPlan { runs, all, notes: BTreeMap::new(), unfollowed: Unfollowed::default() };
         if let Some(begun) = begun {
             self.leave_out_overtaken(&mut plan, begun, &accounts);
             self.check_resume(&plan.runs, (&accounts, &former))?;
@@ -217,7 +218,9 @@ impl Past {
         }
         for (time, _) in plan.all.iter().filter(|it| it.1 == Earlier::Succeeded) {
             let (follow, note) = self.left_behind(&accounts.with_records(*time, &Values::new()));
-            plan.unfollowed.extend(follow.then_some(*time));
+            for job in follow {
+                Arc::make_mut(&mut plan.unfollowed).entry(job).or_default().insert(*time);
+            }
             plan.notes.extend(note.map(|it| (*time, it)));
         }
     }

@@ -58,6 +58,9 @@ const RECORDS_MAX: usize = 250_000;
 /// The most lines about scheduled times in one report.
 const LINES_MAX: usize = 100_000;
 
+/// For each child job, the times for which its root job has run without it.
+pub(super) type Unfollowed = Arc<BTreeMap<JobName, BTreeSet<Wall>>>;
+
 /// The content of a report.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -82,8 +85,8 @@ pub struct Options {
     pub(super) names: Option<BTreeSet<JobName>>,
     /// Whether the accounts also have the unknown times with a record of their own.
     pub(super) has_recorded_unknown: bool,
-    /// The times that count as skipped for a child without a regular run.
-    pub(super) unfollowed: BTreeSet<Wall>,
+    /// The times that count as skipped, unless they have a regular run.
+    pub(super) unfollowed: Unfollowed,
 }
 
 impl Options {
@@ -101,7 +104,7 @@ impl Options {
             details: None,
             names: None,
             has_recorded_unknown: false,
-            unfollowed: BTreeSet::new(),
+            unfollowed: Unfollowed::default(),
         }
     }
 
@@ -314,7 +317,7 @@ impl Reporter {
             && (life.begins_by(self.options.to)
                 || life.job.iter().any(|it| !self.state.lost_backfills(it, period).is_empty())
                 || !records.all.is_empty()
-                || (task.child.is_some() && !self.options.unfollowed.is_empty())
+                || self.options.unfollowed.contains_key(&life.spec.name)
                 || !verdicts.gaps.is_empty())
         {
             let summary = Summary { verdicts: &mut verdicts, lines_left: &mut self.lines_left };

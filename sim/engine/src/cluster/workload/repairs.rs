@@ -15,8 +15,10 @@ use cronclave_core::time::Wall;
 use cronclave_scheduler::dispatch::missing_work::{ClearedChildren, Past, Terms};
 use cronclave_scheduler::dispatch::repeats::RepeatError;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
+use cronclave_scheduler::planning::backfills::Earlier;
 use cronclave_scheduler::state::run_command::{MarkDone, Rest};
 
+use super::reruns::Goal;
 use super::{Client, Purpose};
 use crate::check::is_nightly;
 use crate::plan::EDIT;
@@ -94,7 +96,15 @@ impl Client<'_> {
                 ("rerun", RunCommand::Repeat(round))
             }
             Repair::Backfill(options) => {
-                ("backfill", RunCommand::Backfill(past.backfill(options, None, now).ok()?.runs))
+                let plan = past.backfill(options, None, now).ok()?;
+                // The API sends the rerun of the children first. This client sends only that.
+                let is_done = plan.all.iter().any(|it| it.1 == Earlier::Succeeded);
+                let children = plan.children(self.state, &Role::whole(Rank::Admin));
+                if let Some(selection) = children.filter(|_| is_done && self.features.get(EDIT) > 0)
+                {
+                    return self.begin_plan(selection, Goal::Selected);
+                }
+                ("backfill", RunCommand::Backfill(plan.runs))
             }
             Repair::Resume => {
                 let it = self.state.backfill_of(name)?;

@@ -82,7 +82,7 @@ impl Client<'_> {
         Some(decision()?.about_step(step.name.clone(), results.collect()))
     }
 
-    fn begin_plan(&mut self, mut selection: Selection, goal: Goal) -> Option<Request> {
+    pub(super) fn begin_plan(&mut self, mut selection: Selection, goal: Goal) -> Option<Request> {
         selection.allows_repeats = self.allows_repeats();
         let planner =
             Planner::new(self.state, selection, Role::whole(Rank::Admin), self.state.last_stamp())

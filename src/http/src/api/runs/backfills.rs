@@ -17,7 +17,7 @@ use cronclave_schedule::{Zone, values};
 use cronclave_scheduler::dispatch::run_times::period;
 use cronclave_scheduler::dispatch::timing::time_zone_of;
 use cronclave_scheduler::planning::backfills::{BackfillPlan, Earlier};
-use cronclave_scheduler::planning::reruns::result::RerunPlan;
+use cronclave_scheduler::planning::reruns::result::{LeftOut, RerunPlan};
 use cronclave_scheduler::state::State;
 use cronclave_scheduler::state::command_result::Reject;
 use cronclave_scheduler::state::level::Level;
@@ -185,6 +185,9 @@ pub(crate) enum Resumed {
     Plan(PlanView),
 }
 
+/// Why work of a child is left out, as far as the plan of a backfill shows it without any run.
+const CAUSES: [LeftOut; 2] = [LeftOut::Lost, LeftOut::Blocked];
+
 /// `POST /v1/jobs/:job/backfills`: creates a backfill, or with `?dry_run` returns its plan.
 pub(crate) async fn create(
     path: OnePath,
@@ -208,8 +211,9 @@ pub(crate) async fn create(
         let plan = plan(&asked, &view, job, body.options(&zone, asked.begun)?, None).await?;
         let children = plan.children(&view.state, &asked.caller.role);
         let children_rerun = match children {
-            Some(it) => Some(missing_work::plan_for(&asked, &view.state, it).await?)
-                .filter(|it| it.total > 0),
+            Some(it) => Some(missing_work::plan_for(&asked, &view.state, it).await?).filter(|it| {
+                it.total > 0 || CAUSES.iter().any(|why| it.left_out.contains_key(why))
+            }),
             None => None,
         };
         if asked.params.flag("dry_run") {
@@ -222,7 +226,7 @@ pub(crate) async fn create(
             return Err(ApiError::Conflict(obstacle));
         }
         // These go first, because the runs of the backfill would outdate their plan.
-        if let Some(mut rerun) = children_rerun.filter(|_| begun.is_none()) {
+        if let Some(mut rerun) = children_rerun.filter(|it| it.total > 0 && begun.is_none()) {
             let Some(id) = missing_work::start(&asked, &mut rerun).await? else { continue };
             begun = Some(id.to_string());
         }

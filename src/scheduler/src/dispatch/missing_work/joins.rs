@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use super::past::Past;
 use super::work::Work;
 use crate::id::JobName;
-use crate::model::options::RunOn;
 use crate::time::Wall;
 
 impl Past {
-    /// Names a job that waits for this child and for another branch from the same root job, and has
-    /// been decided for this time. It follows only while it holds the ends of that other branch.
+    /// Names a job that waits for this child and for another branch from the same root job. It
+    /// follows only in a run of that root job, while it holds or awaits the end of that branch.
     pub(super) fn warn_of_joins(&self, work: &mut Work, time: Wall) {
         let (state, own) = (&self.state, &self.job.spec.name);
         let roots = state.firsts_of(own);
@@ -19,15 +18,15 @@ impl Past {
         }
         // A further round stays with the run of the root job that has started it.
         let lineage = work.rest.round.as_ref().and_then(|it| it.record.course.lineage.as_ref());
+        let is_decided = |join: &JobName| {
+            self.recorded.get(join).is_some_and(|times| times.contains(&time))
+                || self.followed.get(&time).is_some_and(|it| it.contains_key(join))
+        };
         let is_apart = |edge: (&JobName, &JobName), root| {
             let own = lineage.and_then(|it| it.origins.get(root).copied());
             let (newest, its_time) = state.newest_run(root);
             let run = own.or((its_time == Some(time)).then_some(newest));
-            run.is_none_or(|run| !state.join_holds(edge, (root, run)))
-        };
-        let is_decided = |join: &JobName| {
-            self.is_blocked(join, time)
-                || self.followed.get(&time).is_some_and(|it| it.contains_key(join))
+            run.is_none_or(|run| is_decided(edge.0) && !state.join_holds(edge, (root, run)))
         };
         let branch = BTreeSet::from_iter(state.with_descendants(std::iter::once(own)));
         let is_beside = |join: &JobName, parent: &JobName| {
@@ -43,9 +42,8 @@ impl Past {
             .filter_map(|it| state.job(it))
             .map(|it| &it.spec)
             .find(|spec| {
-                spec.rules().run_on != RunOn::Failure
+                self.recorded.contains_key(&spec.name)
                     && spec.rules().parents.iter().any(|it| is_beside(&spec.name, it))
-                    && is_decided(&spec.name)
                     && !work.spared().contains(&spec.name)
             });
         let warning = join.map(|it| {

@@ -1,8 +1,9 @@
 //! The children of a job that has succeeded for a time without them.
 //!
 //! They have no record of a skip, so a report does not know that they lack this time. A backfill
-//! with children tells its rerun, if the history shows that they have not run.
+//! with children tells its rerun about each job whose history shows that it has not run.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::past::Past;
@@ -10,75 +11,106 @@ use super::terms::Terms;
 use super::work::Work;
 use crate::id::JobName;
 use crate::model::execution::{Execution, Outcome};
+use crate::model::job::Job;
 use crate::verdict::Verdict;
 use crate::verdict::recorded::{TimeRecords, results_of};
 
+/// The most jobs that a note names.
+const NAMED_MAX: usize = 5;
+
 impl Past {
-    /// Returns whether the children can catch up with a time that has succeeded without them, and
-    /// what the user has to know about them.
-    pub(crate) fn left_behind(&self, time: &TimeRecords) -> (bool, Option<String>) {
-        let at = time.account.time;
-        let (child, why) = match (self.success_without_children(time), self.unrecorded_child(time))
-        {
-            (None, None) => return (false, None),
-            (None, Some(child)) => (Some(child), "it has no record of this time".to_owned()),
-            (Some(run), child) => match self.check_catch_up(time, run) {
-                Ok(warning) => return (true, warning),
-                Err(why) => (child.or(self.children.keys().next()), why),
-            },
-        };
-        let note = |job| {
-            format!(
-                "the child job {job} does not follow: {why}. If it has not run, use cronclave job \
-                 run {job} --for {at}"
-            )
-        };
-        (false, child.map(note))
-    }
-
-    /// Returns the first success of a time that only runs without children have done.
-    fn success_without_children<'a>(&self, time: &'a TimeRecords) -> Option<&'a Arc<Execution>> {
-        let is_alone = |it: &Arc<Execution>| {
-            it.course.request.as_ref().is_some_and(|it| it.is_without_children)
-        };
-        let mut runs = time.records.iter().filter(|it| it.outcome == Outcome::Succeeded);
-        let is_left = !time.account.has_regular_run() && runs.clone().all(is_alone);
-        runs.next().filter(|_| is_left && !self.children.is_empty())
-    }
-
-    /// Returns a child of which neither a record nor the state has a time.
-    fn unrecorded_child(&self, time: &TimeRecords) -> Option<&JobName> {
-        // A child has one record for a whole range in which its root job did not start.
-        if matches!(time.account.regular_verdict(), Some(Verdict::Missed | Verdict::Skipped)) {
-            return None;
+    /// Returns the jobs that may catch up with a time for which this one has succeeded, and a note
+    /// about those that may lack it and do not follow.
+    pub(crate) fn left_behind(&self, time: &TimeRecords) -> (BTreeSet<JobName>, Option<String>) {
+        let (mut following, mut kept) = (BTreeSet::new(), Vec::new());
+        let done = self.followers(time.account.time);
+        if let Some(run) = success_without_children(time) {
+            let common = self.obstacle_for_all(time, run);
+            // Each job in turn is the only one that is not spared.
+            let mut spared = Vec::from_iter(self.recorded.keys().chain(&done).cloned());
+            for (at, job) in self.recorded.keys().enumerate() {
+                spared.swap_remove(at);
+                match common.clone().or_else(|| self.obstacle(time, job, &mut spared)) {
+                    None => drop(following.insert(job.clone())),
+                    Some(why) => kept.extend((!done.contains(job)).then_some((job, why))),
+                }
+                spared.push(job.clone());
+                let last = spared.len() - 1;
+                spared.swap(at, last);
+            }
+        } else {
+            let children = self.own_children().filter(|job| self.lacks_record(job, time));
+            let why = "no record shows whether it has run";
+            kept.extend(children.map(|job| (&job.spec.name, why.to_owned())));
         }
-        let (state, at) = (&self.state, time.account.time);
-        let is_recalled = |name| {
-            state.job(name).is_some_and(|job| state.recalled(job).runs_for(at).next().is_some())
-        };
-        let mut all = self.children.iter();
-        all.find(|(job, times)| !times.contains(&at) && !is_recalled(job)).map(|(job, _)| job)
+        let note = kept.first().map(|(first, why)| {
+            let names = Vec::from_iter(kept.iter().take(NAMED_MAX).map(|it| it.0.as_str()));
+            let more = if kept.len() > NAMED_MAX { " and more" } else { "" };
+            format!(
+                "not following: {}{more} ({first}: {why}). For one that has not run, use \
+                 cronclave job run {first} --for {}",
+                names.join(", "),
+                time.account.time
+            )
+        });
+        (following, note)
     }
 
-    /// Returns a warning if the children can follow the success `run` now, and otherwise why not.
-    fn check_catch_up(
+    /// Returns its children that are read.
+    fn own_children(&self) -> impl Iterator<Item = &Arc<Job>> {
+        let all = self.recorded.keys().filter_map(|it| self.state.job(it));
+        all.filter(|it| it.spec.rules().parents.contains(&self.job.spec.name))
+    }
+
+    /// Returns whether a child should have a time, and neither a record nor the state has it.
+    fn lacks_record(&self, child: &Job, TimeRecords { account, .. }: &TimeRecords) -> bool {
+        let (state, name) = (&self.state, &child.spec.name);
+        // A child has one record for a whole range in which its root job did not start.
+        !matches!(account.regular_verdict(), Some(Verdict::Missed | Verdict::Skipped))
+            && state.firsts_of(name).len() == 1
+            && !self.recorded[name].contains(&account.time)
+            && state.recalled(child).runs_for(account.time).next().is_none()
+    }
+
+    /// Returns why no job can follow the success `run` now.
+    fn obstacle_for_all(&self, time: &TimeRecords, run: &Execution) -> Option<String> {
+        let TimeRecords { account, records, .. } = time;
+        // A run is asked for results only if its job has children.
+        let was_asked = self.own_children().any(|it| it.revision.0 < run.id.claim.0);
+        let why = if !account.is_uniform() {
+            "its root job has run with different parameters"
+        } else if !was_asked && results_of(account, records).is_none_or(|it| it.is_empty()) {
+            "the children were saved since, so their parent may have kept no results"
+        } else {
+            return None;
+        };
+        Some(why.to_owned())
+    }
+
+    /// Returns why a job cannot follow now. `spared` has the others, and the jobs that have run.
+    fn obstacle(
         &self,
         time: &TimeRecords,
-        run: &Execution,
-    ) -> Result<Option<String>, String> {
-        let TimeRecords { account, records, .. } = time;
-        if !account.is_uniform() {
-            return Err("its parent has run with different parameters".to_owned());
+        job: &JobName,
+        spared: &mut Vec<JobName>,
+    ) -> Option<String> {
+        if self.state.firsts_of(job).len() > 1 {
+            return Some("it has another root job too".to_owned());
         }
-        // A run is asked for results only if its job has children.
-        let mut children = self.children.keys().filter_map(|it| self.state.job(it));
-        let was_asked = children.any(|it| it.revision.0 < run.id.claim.0);
-        if !was_asked && results_of(account, records).is_none_or(|it| it.is_empty()) {
-            return Err("it was saved since, and its parent may have kept no results".to_owned());
-        }
-        let (mut work, terms) = (Work::default(), Terms::new(false));
-        work.request().spared = self.followers(account.time);
-        self.check_cleared(&mut work, (account.time, None), records.iter(), &terms);
-        work.repeats.pop().map_or(Ok(work.warning), |it| Err(it.reason))
+        let (mut work, at) = (Work::default(), (time.account.time, None));
+        std::mem::swap(&mut work.request().spared, spared);
+        self.check_cleared(&mut work, at, time.records.iter(), &Terms::new(false));
+        std::mem::swap(&mut work.request().spared, spared);
+        let own = format!("its child job {job} ");
+        work.repeats.pop().map(|it| it.reason.replacen(&own, "it ", 1))
     }
+}
+
+/// Returns the first success of a time that only runs without children have done.
+fn success_without_children(time: &TimeRecords) -> Option<&Arc<Execution>> {
+    let is_alone =
+        |it: &Arc<Execution>| it.course.request.as_ref().is_some_and(|it| it.is_without_children);
+    let mut runs = time.records.iter().filter(|it| it.outcome == Outcome::Succeeded);
+    let is_left = !time.account.has_regular_run() && runs.clone().all(is_alone);
+    runs.next().filter(|_| is_left)
 }

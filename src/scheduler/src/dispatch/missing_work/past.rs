@@ -45,8 +45,8 @@ pub struct Past {
     pub(super) followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
     /// The jobs after it that were skipped, each with the time.
     skipped: BTreeSet<(Wall, JobName)>,
-    /// Its own children that are read and have no other root job, each with its recorded times.
-    pub(super) children: BTreeMap<JobName, BTreeSet<Wall>>,
+    /// The jobs after it that are read, each with the times for which it has a record.
+    pub(super) recorded: BTreeMap<JobName, BTreeSet<Wall>>,
     /// The work of the jobs after it that the client cannot see.
     #[doc(hidden)]
     pub hidden: HiddenChildren,
@@ -82,7 +82,7 @@ impl Past {
             pages,
             followed,
             skipped,
-            children: BTreeMap::new(),
+            recorded: BTreeMap::new(),
             hidden,
             cleared,
             trimmed,
@@ -102,11 +102,7 @@ impl Past {
             all.filter_map(|it| state.job(it)).filter(|it| it.spec.rules().run_on != RunOn::Failure)
         {
             self.unread.push(job.spec.name.clone());
-            if job.spec.rules().parents.contains(&self.job.spec.name)
-                && state.firsts_of(&job.spec.name).len() == 1
-            {
-                self.children.entry(job.spec.name.clone()).or_default();
-            }
+            self.recorded.entry(job.spec.name.clone()).or_default();
             self.in_doubt.add_job(&state, job);
             self.add_followers(state.open_of(job));
             add_recalled(&mut self.followed, &state, job);
@@ -139,7 +135,7 @@ impl Past {
             if execution.outcome == Outcome::Skipped {
                 self.skipped.insert((execution.time(), execution.job.clone()));
             }
-            if let Some(times) = self.children.get_mut(&execution.job) {
+            if let Some(times) = self.recorded.get_mut(&execution.job) {
                 times.insert(execution.time());
             }
             if !may_have_effect(execution) {

@@ -106,9 +106,7 @@ impl<'a> JobPeriod<'a> {
                 verdicts.findings.set(part, count.filter(|_| part == *range), finding.clone());
             }
         }
-        if first.is_some() {
-            verdicts.add_unfollowed();
-        }
+        verdicts.add_unfollowed();
         verdicts.add_lost_backfills();
         verdicts.add_deleted_runs(workflow);
         verdicts.add_regular_runs(workflow);
@@ -273,7 +271,9 @@ impl<'a> JobPeriod<'a> {
 
     /// Adds the times of a child for which its root job has run without it.
     fn add_unfollowed(&mut self) {
-        for &time in &self.options.unfollowed {
+        let name = &self.life.spec.name;
+        let times = self.options.unfollowed.get(name).into_iter().flatten();
+        for &time in times.filter(|it| self.state.cleared_at(name) < Some(**it)) {
             if self.findings.at(time).is_none_or(|it| it.finding.verdict != Verdict::Pending) {
                 let finding = Finding::new(Verdict::Skipped, "its root job has run without it");
                 self.findings.set((time, time), Some(1), finding);

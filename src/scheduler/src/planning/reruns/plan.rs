@@ -216,12 +216,13 @@ impl Draft<'_> {
         let parents: Vec<((Parent, Wall), &JobName)> = parents.collect();
         let planned = || parents.iter().filter(|((it, _), _)| *it == Parent::Planned);
         let ((worst, _), name) = parents.iter().max()?;
+        let unfollowed = times.selection.unfollowed.get(&spec.name);
         match worst {
             _ if !is_wanted && planned().next().is_none() => return None,
             Parent::NoCause
                 if !times.selection.includes_skipped
                     && !times.is_in_doubt(work.time)
-                    && !times.selection.unfollowed.contains(&time) =>
+                    && unfollowed.is_none_or(|it| !it.contains(&time)) =>
             {
                 return work.leave_out(LeftOut::Skipped);
             }

@@ -12,7 +12,7 @@ use crate::model::execution::Outcome;
 use crate::model::job::{Job, JobSpec};
 use crate::model::wildcard::matches;
 use crate::planning::report::result::Report;
-use crate::planning::report::{PERIOD_MAX, ScheduledTime};
+use crate::planning::report::{PERIOD_MAX, ScheduledTime, Unfollowed};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::Wall;
@@ -53,7 +53,7 @@ pub struct Selection {
     /// The times for which the jobs follow a backfill instead.
     pub(super) except: BTreeSet<Wall>,
     /// The times for which their root job has succeeded without them.
-    pub(in crate::planning) unfollowed: BTreeSet<Wall>,
+    pub(in crate::planning) unfollowed: Unfollowed,
 }
 
 impl Selection {

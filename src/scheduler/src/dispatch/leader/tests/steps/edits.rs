@@ -405,11 +405,12 @@ fn repair_of_a_branch_warns_exactly_if_the_job_that_joins_it_does_not_follow() {
 
 #[test]
 fn repetition_of_a_branch_warns_that_the_job_that_joins_it_does_not_follow() {
-    for (run_on, first_end) in [("success", Outcome::Succeeded), ("completion", Outcome::Failed)] {
+    for (run_on, failing) in [("success", ""), ("success", "join"), ("completion", "job")] {
         let (other, mut join) = (child("other", &["root"]), child("join", &["job", "other"]));
         join["run_on"] = json!(run_on);
         let mut cluster = night(&[daily("root", 13), child("job", &["root"]), other, join]);
-        let ran = cluster.finish(|it| if it == "job" { first_end } else { Outcome::Succeeded });
+        let ran =
+            cluster.finish(|it| if it == failing { Outcome::Failed } else { Outcome::Succeeded });
         assert_eq!(ran, ["job", "join", "other", "root"]);
         let (at, terms) = (time(NIGHT), Terms::new(false));
         // After the first one, the join holds the end of this branch.

@@ -86,7 +86,25 @@ fn child_whose_history_was_deleted_is_only_named() {
     cluster.apply(Command::ForgetRuns { name: job_name("left") });
     let note = cluster.backfill_like_api(true);
     assert!(note.contains("history was deleted") && note.contains("job run left --for"), "{note}");
-    assert_eq!(cluster.active(), "");
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["right"]);
+}
+
+#[test]
+fn new_child_keeps_no_sibling_from_following() {
+    let mut cluster = after_backfill_alone();
+    cluster.put(child("new", &["job"]));
+    let note = cluster.backfill_like_api(true);
+    assert!(note.starts_with("not following: new (new: it may have run"), "{note}");
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["join", "left", "right"]);
+}
+
+#[test]
+fn run_of_a_branch_warns_of_a_join_that_has_no_record() {
+    let (cluster, at) = (after_backfill_alone(), time(DAY));
+    let state = &cluster.bench.state;
+    let past = cluster.read(Past::new(state, state.job(&job_name("left")).unwrap(), (at, at)));
+    let work = past.of_time(at, &Values::new(), &Terms::new(false)).unwrap().unwrap();
+    assert!(work.warning.is_some_and(|it| it.contains("job run join --for")));
 }
 
 #[test]
