@@ -37,6 +37,7 @@ scenarios! {
     whole_repairs,
     repairs_after_clear_history,
     children_catch_up,
+    backfills_across_new_defaults,
     steps_without_results,
     repairs_after_a_recovery,
     retries_after_a_recovery,

@@ -23,6 +23,7 @@ mod former_days;
 mod hidden_children;
 mod joins;
 mod left_behind;
+mod other_defaults;
 mod past;
 mod recorded_times;
 mod terms;

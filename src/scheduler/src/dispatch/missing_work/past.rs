@@ -519,6 +519,9 @@ impl Past {
             if !has_begun && !execution.is_for_now() && account.counts(execution) {
                 self.check_earlier_runs(&mut work, &recorded, terms);
             }
+            if has_begun && !execution.is_for_now() && !is_called(execution) {
+                work.check_later_defaults(job, &recorded, terms);
+            }
             recorded.records.push(Arc::clone(execution));
             work.check_damage(job, &recorded, terms);
         }

@@ -16,13 +16,12 @@ use crate::model::node_tags::node_count;
 use crate::model::options::RetryOn;
 use crate::model::rerun::PlannedRun;
 use crate::model::run_details::RunRequest;
-use crate::model::run_values::Values;
 use crate::model::workflow_run::{RepeatFrom, StepStatus, WorkflowRun};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::run_command::{Repeat, Rest};
 use crate::verdict::recorded::TimeRecords;
-use crate::verdict::{Missing, MissingPiece, may_have_effect};
+use crate::verdict::{Missing, MissingPiece};
 
 /// The missing work of one time, divided into what runs and what does not.
 #[derive(Clone, Debug, Default)]
@@ -165,37 +164,6 @@ impl Work {
         if !has_begun && precedes_parents(state, job, time.account.time) {
             let reason = "the job had its own schedule then, and may have run on that day";
             self.add_repeat(Repetition::of_run(reason.to_owned()), terms);
-        }
-    }
-
-    /// Asks for consent if a time gets the present defaults, because its regular run is unknown or
-    /// was skipped, and a run with other values has done work. A record has only the values of its
-    /// run, so after an edit it does not say whether these were the defaults of that day.
-    pub(crate) fn check_other_defaults(
-        &mut self,
-        job: &Job,
-        TimeRecords { account, records, .. }: &TimeRecords,
-        named: &Values,
-        terms: &Terms,
-    ) {
-        if account.was_due() || (account.has_regular_run() && account.last_run().is_some()) {
-            return;
-        }
-        let had_named = |it: &Execution| {
-            let params = it.course.request.iter().flat_map(|it| &it.params);
-            params.into_iter().all(|(name, own)| named.get(name).is_none_or(|it| it == own))
-        };
-        // A further round gets the present revision, but keeps its values.
-        let mut others = records.iter().filter(|it| {
-            it.id.claim.0 < job.revision.0 && it.course.with.is_none() && !it.follows_variant()
-        });
-        if let Some(run) =
-            others.find(|it| !account.counts(it) && may_have_effect(it) && had_named(it))
-        {
-            let id = run.group;
-            let reason =
-                format!("the record cannot tell whether run {id} had the defaults of its day");
-            self.add_repeat(Repetition::of_run(reason), terms);
         }
     }
 

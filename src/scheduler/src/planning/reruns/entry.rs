@@ -42,9 +42,11 @@ impl Entry<'_> {
         let mut work = work.map_or_else(|why| self.block(why.to_string()), Some)?;
         work.check_damage(self.job, &time, &terms);
         work.check_own_day((state, self.job), &time, &terms);
-        // Without a regular run, a rerun continues a backfill, and has the values of that.
-        if time.account.has_regular_run() {
+        // Without a regular run, the rerun of a root job has the values of the last backfill.
+        if time.account.has_regular_run() || self.job.spec.is_child() {
             work.check_other_defaults(self.job, &time, &Values::new(), &terms);
+        } else {
+            work.check_later_defaults(self.job, &time, &terms);
         }
         work.rest.request.is_by_present_schedule |= self.times.is_of_lost_backfill(self.time);
         let absent = Line { reason: Work::ABSENT.to_owned(), ..self.line.about(&work.absent) };

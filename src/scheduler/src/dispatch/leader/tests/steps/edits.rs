@@ -438,6 +438,32 @@ fn rerun_gives_the_results_of_a_parent_to_a_workflow_that_has_run_before_it() {
 }
 
 #[test]
+fn failed_backfill_needs_consent_after_a_run_with_the_new_default_has_done_its_time() {
+    for command in ["rerun ID", "rerun"] {
+        let mut job = with_steps(json!([{ "name": "pay" }]));
+        job["params"] = json!({ "mode": "old" });
+        let (mut cluster, at) = (Cluster::new(job.clone()), time("2026-12-01T13:00:00Z"));
+        cluster.repair("backfill", at, false).unwrap();
+        cluster.fail("pay");
+        let failed = Arc::clone(&cluster.past((at, at)).pages[0].rows[0]);
+        job["params"]["mode"] = json!("new");
+        cluster.put(job);
+        cluster.repair("run --for", at, false).unwrap();
+        assert_eq!(cluster.variable("pay", "PARAM_MODE"), "new");
+        cluster.succeed("pay");
+        let runs = [Terms::new(false), allowed()].map(|terms| {
+            let mut selection = Selection::new(at, at);
+            selection.allows_repeats = terms.allows_repeats;
+            match command {
+                "rerun" => cluster.planner(selection).finish().total == 1,
+                _ => cluster.past((at, at)).of_run(&failed, &terms).unwrap().complete().is_ok(),
+            }
+        });
+        assert_eq!(runs, [false, true], "{command}");
+    }
+}
+
+#[test]
 fn backfilled_time_needs_consent_also_if_it_was_repaired_after_the_new_default() {
     let mut job = with_steps(json!([{ "name": "pay" }]));
     job["params"] = json!({ "mode": "old" });

@@ -1,0 +1,79 @@
+//! Runs for one time that may differ only because the defaults of their job have changed.
+//!
+//! A record has only the values of its run, so after an edit it does not say whether these were
+//! the defaults of that day. That matters if no regular run has set the values of the time.
+
+use std::sync::Arc;
+
+use super::check::Repetition;
+use super::terms::Terms;
+use super::work::Work;
+use crate::model::execution::Execution;
+use crate::model::job::Job;
+use crate::model::run_values::Values;
+use crate::verdict::may_have_effect;
+use crate::verdict::recorded::TimeRecords;
+
+impl Work {
+    /// Asks for consent if a time gets the present defaults, and a run with values from before the
+    /// last edit has done work.
+    pub(crate) fn check_other_defaults(
+        &mut self,
+        job: &Job,
+        time: &TimeRecords,
+        named: &Values,
+        terms: &Terms,
+    ) {
+        // A rerun takes the values of the run before it.
+        let has_old_values = |run: &Execution| {
+            time.records.iter().any(|it| is_before_edit(job, it) && params(it) == params(run))
+        };
+        if let Some(run) = other_work(time).find(|it| has_old_values(it) && agrees(it, named)) {
+            self.doubt_defaults(run, terms);
+        }
+    }
+
+    /// Asks for consent if a run from before the last edit goes on with its values, and a later one
+    /// has done work with the present defaults.
+    pub(crate) fn check_later_defaults(&mut self, job: &Job, time: &TimeRecords, terms: &Terms) {
+        let own = time.records.iter().filter(|it| time.account.counts(it));
+        let Some(first) = own.filter(|it| is_before_edit(job, it)).min_by_key(|it| it.id) else {
+            return;
+        };
+        let defaults = job.spec.rules().params.with_defaults(Values::new());
+        if other_work(time).any(|it| it.id > first.id && agrees(it, &defaults)) {
+            self.doubt_defaults(first, terms);
+        }
+    }
+
+    fn doubt_defaults(&mut self, run: &Execution, terms: &Terms) {
+        let id = run.group;
+        let reason = format!("the record cannot tell whether run {id} had the defaults of its day");
+        self.add_repeat(Repetition::of_run(reason), terms);
+    }
+}
+
+/// Returns the work that runs with other values have done for a time without values of its own.
+fn other_work(
+    TimeRecords { account, records, .. }: &TimeRecords,
+) -> impl Iterator<Item = &Arc<Execution>> {
+    let has_values =
+        account.was_due() || (account.has_regular_run() && account.last_run().is_some());
+    let usual = records.iter().filter(|it| it.course.with.is_none() && !it.follows_variant());
+    usual.filter(move |it| !has_values && !account.counts(it) && may_have_effect(it))
+}
+
+/// Returns whether a run has got its values before the last edit of its job. A further round keeps
+/// the id of its run, and a resumed backfill keeps the values with which it has begun.
+fn is_before_edit(job: &Job, run: &Execution) -> bool {
+    run.backfill().into_iter().chain([run.id]).any(|it| it.claim.0 < job.revision.0)
+}
+
+fn params(run: &Execution) -> Option<&Values> {
+    run.course.request.as_ref().map(|it| &it.params)
+}
+
+/// Returns whether a run has these values, as far as it has their parameters.
+fn agrees(run: &Execution, values: &Values) -> bool {
+    params(run).into_iter().flatten().all(|(name, own)| values.get(name).is_none_or(|it| it == own))
+}
