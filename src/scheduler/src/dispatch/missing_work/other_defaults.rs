@@ -63,10 +63,13 @@ fn other_work(
     usual.filter(move |it| !has_values && !account.counts(it) && may_have_effect(it))
 }
 
-/// Returns whether a run has got its values before the last edit of its job. A further round keeps
-/// the id of its run, and a resumed backfill keeps the values with which it has begun.
+/// Returns whether a run may have got its values before the last edit of its job. A resumed
+/// backfill keeps the values with which it has begun, and a further round no longer names it.
 fn is_before_edit(job: &Job, run: &Execution) -> bool {
-    run.backfill().into_iter().chain([run.id]).any(|it| it.claim.0 < job.revision.0)
+    let was_backfilled = run.course.request.as_ref().is_some_and(|it| it.is_by_present_schedule);
+    let is_unknown = was_backfilled && !run.earlier_rounds().is_empty();
+    let earliest = run.backfill().map_or(run.id, |it| it.min(run.id)).claim;
+    (if is_unknown { job.created } else { earliest }).0 < job.revision.0
 }
 
 fn params(run: &Execution) -> Option<&Values> {

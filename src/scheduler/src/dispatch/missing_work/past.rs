@@ -452,6 +452,24 @@ impl Past {
             .then(|| Repetition::of_run(reason.to_owned()))
     }
 
+    /// Checks the rerun of `execution` against the other runs for its time.
+    fn check_other_runs(
+        &self,
+        work: &mut Work,
+        (execution, has_begun): (&Execution, bool),
+        time: &TimeRecords,
+        terms: &Terms,
+    ) {
+        if execution.is_for_now() {
+            return;
+        }
+        if !has_begun && time.account.counts(execution) {
+            self.check_earlier_runs(work, time, terms);
+        } else if has_begun && !is_called(execution) {
+            work.check_later_defaults(&self.job, time, terms);
+        }
+    }
+
     /// Checks the rerun of a skipped or missed run against all runs for its time. Nobody has
     /// decided yet that it may repeat what an earlier one has done.
     fn check_earlier_runs(&self, work: &mut Work, time: &TimeRecords, terms: &Terms) {
@@ -516,12 +534,7 @@ impl Past {
         let account = accounts.at(execution.time());
         if !insists {
             let mut recorded = accounts.with_records(execution.time(), &Values::new());
-            if !has_begun && !execution.is_for_now() && account.counts(execution) {
-                self.check_earlier_runs(&mut work, &recorded, terms);
-            }
-            if has_begun && !execution.is_for_now() && !is_called(execution) {
-                work.check_later_defaults(job, &recorded, terms);
-            }
+            self.check_other_runs(&mut work, (execution, has_begun), &recorded, terms);
             recorded.records.push(Arc::clone(execution));
             work.check_damage(job, &recorded, terms);
         }

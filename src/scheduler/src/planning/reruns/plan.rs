@@ -245,8 +245,10 @@ impl Draft<'_> {
         }
         let mut run = work.run()?;
         run.parents = parents.iter().map(|((_, time), it)| ((*it).clone(), *time)).collect();
-        run.awaited = planned().map(|(_, it)| (*it).clone()).collect();
-        run.needs_parents = true;
+        // A child that follows any end does not need a parent, but still runs after it.
+        let awaited = run.parents.iter().filter(|(it, time)| self.planned(it, *time).is_some());
+        run.awaited = awaited.map(|(it, _)| it.clone()).collect();
+        run.needs_parents = run.awaited.is_empty() || planned().next().is_some();
         run.also_for = own
             .into_iter()
             .filter(|it| *it != time && times.at(&spec.name, *it).is_some())

@@ -41,6 +41,7 @@ impl State {
         let times = rerun.parts.iter().flat_map(|(plan, _)| plan.times.iter().copied());
         if !is_whole
             || rerun.jobs.iter().any(|job| self.flows.is_amended(job, rerun.read_at))
+            || rerun.jobs.iter().any(|job| self.is_cleared_after(job, rerun.read_at))
             || self.has_changed_children(&rerun.jobs, times, rerun.read_at)
         {
             return Err(Reject::Changed);

@@ -556,6 +556,22 @@ fn plan_is_outdated_if_a_second_root_job_lets_a_child_do_the_same_time() {
 }
 
 #[test]
+fn skipped_child_that_follows_any_end_waits_for_the_rerun_of_its_parent() {
+    let mut job = child("job", &["root"]);
+    (job["run_on"], job["disabled"]) = (json!("completion"), json!(true));
+    let mut cluster = night(&[daily("root", 13), job.clone()]);
+    cluster.fail("root");
+    job["disabled"] = json!(false);
+    cluster.put(job);
+    let mut selection = Selection::new(time(NIGHT), time(NIGHT));
+    selection.includes_skipped = true;
+    cluster.command(RunCommand::Rerun(cluster.planner(selection).finish().command)).unwrap();
+    assert_eq!(cluster.active(), "root");
+    cluster.fail("root");
+    assert_eq!(cluster.active(), "job");
+}
+
+#[test]
 fn tolerated_failure_is_not_rerun_after_a_later_run_for_its_time() {
     for outcome in [Outcome::Succeeded, Outcome::Lost] {
         let mut cluster = night(&[with_steps(json!([{ "name": "pay", "may_fail": true }]))]);

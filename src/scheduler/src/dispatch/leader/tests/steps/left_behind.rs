@@ -90,6 +90,19 @@ fn child_whose_history_was_deleted_is_only_named() {
 }
 
 #[test]
+fn plan_is_outdated_if_a_child_loses_its_history_while_that_is_read() {
+    let (mut cluster, at, role) = (after_backfill_alone(), time(DAY), Role::whole(Rank::Admin));
+    let options = changed!(BackfillOptions::default(), from = at, to = at, has_children = true);
+    let plan = cluster.past((at, at)).backfill(options, None, cluster.bench.now.wall).unwrap();
+    let mut children = plan.children(&cluster.bench.state, &role).unwrap();
+    children.jobs = vec!["right".to_owned()];
+    let rerun = cluster.planner(children).finish();
+    assert_eq!(rerun.total, 1);
+    cluster.apply(Command::ForgetRuns { name: job_name("right") });
+    assert_eq!(cluster.command(RunCommand::Rerun(rerun.command)), Err(Reject::Changed));
+}
+
+#[test]
 fn new_child_keeps_no_sibling_from_following() {
     let mut cluster = after_backfill_alone();
     cluster.put(child("new", &["job"]));
