@@ -27,7 +27,7 @@ use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 use crate::verdict::recalled::Recalled;
 use crate::verdict::recorded::{TimeRecords, is_called, recorded_results};
-use crate::verdict::{Accounts, Verdict, may_have_effect};
+use crate::verdict::{Account, Accounts, Verdict, may_have_effect};
 
 /// Reads the history: call [`Past::read`] with the answer to each [`Past::next_query`].
 #[derive(Debug)]
@@ -369,7 +369,7 @@ impl Past {
         }
         work.request().is_without_children = false;
         // The children of a run with other values have done other work.
-        let is_usual = time.records.is_empty() || self.is_for_call(time);
+        let is_usual = !has_other_work(account, time.records.iter()) || self.is_for_call(time);
         if account.is_uniform() || account.was_due() || (is_usual && named.is_empty()) {
             work.request().spared = self.spared(account.time, &terms);
             let at = (account.time, account.recalled_regular_run());
@@ -452,6 +452,24 @@ impl Past {
             .then(|| Repetition::of_run(reason.to_owned()))
     }
 
+    /// Checks that a record can be rerun in this way, and was not deleted after it was read.
+    fn check_record(&self, execution: &Execution, terms: &Terms) -> Result<(), RepeatError> {
+        let (job, time) = (&execution.job, execution.time());
+        let mut kept =
+            self.pages.iter().flat_map(|it| &it.rows).chain(self.state.open_of(&self.job));
+        if self.state.is_cleared_after(job, execution.id.claim)
+            && kept.all(|it| it.run() != execution.run())
+        {
+            return Err(RepeatError::Changed);
+        }
+        let needs_steps = terms.from != RepeatFrom::Failures || execution.span.is_some();
+        if needs_steps && execution.course.workflow.is_none() {
+            let why = format!("no step has run in it: use cronclave job run {job} --for {time}");
+            return Err(RepeatError::Impossible(why));
+        }
+        Ok(())
+    }
+
     /// Checks the rerun of `execution` against the other runs for its time.
     fn check_other_runs(
         &self,
@@ -493,12 +511,7 @@ impl Past {
         let refuse = |why: &str| Err(RepeatError::Impossible(why.to_owned()));
         let insists = matches!(terms.from, RepeatFrom::Start | RepeatFrom::Step(_));
         let has_steps = execution.course.workflow.is_some();
-        if !has_steps && (terms.from != RepeatFrom::Failures || execution.span.is_some()) {
-            let (job, time) = (&execution.job, execution.time());
-            return refuse(&format!(
-                "no step has run in it: use cronclave job run {job} --for {time}"
-            ));
-        }
+        self.check_record(execution, terms)?;
         let is_alone = has_steps && insists;
         // A successful workflow can have work left: its steps with `may_fail`, and new steps.
         let has_succeeded = has_steps && execution.outcome == Outcome::Succeeded;
@@ -538,7 +551,10 @@ impl Past {
             recorded.records.push(Arc::clone(execution));
             work.check_damage(job, &recorded, terms);
         }
-        let is_usual = account.is_uniform() || (account.was_due() && account.counts(execution));
+        let runs = accounts.runs_for(execution.time());
+        let records = runs.iter().flat_map(|it| &it.records).chain([execution]);
+        let sets_values = account.was_due() || !has_other_work(&account, records.clone());
+        let is_usual = account.is_uniform() || (sets_values && account.counts(execution));
         // A time that was done before has run again on request, and so do its children.
         if !insists
             && (has_succeeded
@@ -547,8 +563,6 @@ impl Past {
                 || (is_usual && !account.verdict().is_success()))
         {
             work.request().spared = self.spared(execution.time(), terms);
-            let runs = accounts.runs_for(execution.time());
-            let records = runs.iter().flat_map(|it| &it.records).chain([execution]);
             let at = (execution.time(), account.recalled_regular_run());
             self.check_cleared(&mut work, at, records, terms);
         } else {
@@ -559,4 +573,12 @@ impl Past {
         }
         Ok(work)
     }
+}
+
+/// Returns whether a run with other values than those of an account may have done work.
+fn has_other_work<'a>(
+    account: &Account,
+    mut records: impl Iterator<Item = &'a Arc<Execution>>,
+) -> bool {
+    records.any(|it| !account.counts(it) && may_have_effect(it))
 }

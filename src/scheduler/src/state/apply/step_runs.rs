@@ -199,6 +199,7 @@ impl State {
             return Err(Reject::Changed);
         }
         if self.has_changed_children(slice::from_ref(&execution.job), [execution.time()], *read_at)
+            || self.is_cleared_after(&execution.job, *read_at)
         {
             return Err(Reject::Changed);
         }

@@ -103,6 +103,22 @@ fn plan_is_outdated_if_a_child_loses_its_history_while_that_is_read() {
 }
 
 #[test]
+fn child_that_has_run_is_spared_although_its_parent_has_failed_with_an_earlier_default() {
+    let mut job = daily("job", 13);
+    job["params"] = json!({ "mode": "old" });
+    let mut cluster = Cluster::new(job.clone());
+    cluster.put(child("left", &["job"]));
+    cluster.backfill_like_api(true);
+    cluster.fail("job");
+    cluster.run_left();
+    cluster.succeed("left");
+    job["params"]["mode"] = json!("new");
+    cluster.put(job);
+    cluster.backfill_like_api(true);
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded), ["job"]);
+}
+
+#[test]
 fn new_child_keeps_no_sibling_from_following() {
     let mut cluster = after_backfill_alone();
     cluster.put(child("new", &["job"]));
