@@ -79,7 +79,7 @@ pub(crate) struct Machine {
     pub(crate) has_all_starts: bool,
     /// When its node has last failed to write a snapshot of another server.
     pub(crate) refused_snapshot_at: Option<Mono>,
-    /// When it last rejected a damaged snapshot.
+    /// When the node of this machine last rejected a damaged snapshot.
     pub(crate) rejected_snapshot_at: Option<Mono>,
     /// The number of its slots.
     pub(crate) max_runs: Option<u32>,

@@ -139,7 +139,7 @@ pub(crate) struct Machine<'a> {
     pub(crate) lost_disks: u32,
     /// The last time that its node has failed to write a snapshot of another server.
     pub(crate) refused_snapshot_at: Option<Mono>,
-    /// When it last rejected a damaged snapshot.
+    /// When the node of this machine last rejected a damaged snapshot.
     pub(crate) rejected_snapshot_at: Option<Mono>,
     /// Whether its node has left the cluster for good.
     pub(crate) has_left: bool,
