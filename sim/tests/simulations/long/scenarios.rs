@@ -143,6 +143,7 @@ scenarios! {
     quorum_is_back_long_before_the_rest,
     read_of_a_deposed_leader,
     removed_when_dead,
+    repetitions_beside_repairs,
     replaced_one_by_one_under_new_names,
     rest_of_two_hours,
     restart_after_a_replaced_log_end,

@@ -11,7 +11,9 @@ use crate::model::late_times::Span;
 use crate::model::lineage::Lineage;
 use crate::model::options::Expect;
 pub use crate::model::outcome::Outcome;
-use crate::model::run_details::{Caller, InTurn, LinkProgress, RunRequest, StepExecution};
+use crate::model::run_details::{
+    CalledFor, Caller, InTurn, LinkProgress, RunRequest, StepExecution,
+};
 use crate::model::run_status::Group;
 use crate::model::run_values::{Values, len_of};
 use crate::model::survivor::Survivor;
@@ -371,6 +373,12 @@ impl Execution {
     /// Returns the step of another job that has started its run.
     pub fn caller(&self) -> Option<&Arc<Caller>> {
         self.course.request.as_ref()?.caller.as_ref()
+    }
+
+    /// Returns the piece of work for which a step has called this run.
+    #[doc(hidden)]
+    pub fn called_for(&self) -> Option<CalledFor> {
+        self.course.request.as_ref()?.called_for
     }
 
     /// Returns the labels in whose limits it shares the places of its callers.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ExecutionId, JobName, NodeName};
+use crate::id::{ExecutionId, JobName, LogIndex, NodeName};
 use crate::model::options::Expect;
 use crate::model::outcome::Outcome;
 use crate::model::run_values::{Datum, Values, len_of};
+use crate::model::workflow_run::ItemKey;
 use crate::time::Wall;
 
 /// The time and the values with which a run was created. All its attempts share them.
@@ -73,6 +74,29 @@ pub struct RunRequest {
     #[doc(hidden)]
     #[serde(default, rename = "adds_work@2")]
     pub adds_work: bool,
+    /// The piece of work for which a step has called the run.
+    #[doc(hidden)]
+    #[serde(default, rename = "called_for@2")]
+    pub called_for: Option<CalledFor>,
+}
+
+/// The checksum of the jobs, steps and items that lead to a call. Two called runs for one time that
+/// have the same one do the same work, so the later one takes the place of the earlier one.
+///
+/// If two different calls have the same checksum, a rerun asks for a consent that it does not need.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CalledFor(u32);
+
+impl CalledFor {
+    /// Returns the checksum for an `item` of a `step` of the job that the entry `job` has created.
+    /// `above` is that of the step's own run.
+    pub fn new(above: Option<Self>, job: LogIndex, step: &str, item: &ItemKey) -> Self {
+        let item = item.as_ref().map(|(value, count)| format!("{count} {value}"));
+        let text = format!("{} {step} {}", job.0, item.unwrap_or_default());
+        Self(crc32c::crc32c_append(above.map_or(0, |it| it.0), text.as_bytes()))
+    }
 }
 
 /// The step that has started a run of another job, and waits for it.

@@ -19,22 +19,26 @@
 mod check;
 mod children_in_doubt;
 mod cleared_children;
+mod followed;
 mod former_days;
 mod hidden_children;
 mod joins;
 mod left_behind;
+mod losses;
 mod other_defaults;
 mod past;
 mod recorded_times;
+mod rivals;
 mod terms;
+mod uncovered;
 mod work;
 
 pub use self::check::Repetition;
-pub(crate) use self::check::lost_rerun_of_call;
 #[doc(hidden)]
 pub use self::cleared_children::ClearedChildren;
 #[doc(hidden)]
 pub use self::hidden_children::HiddenChildren;
+pub(crate) use self::losses::lost_rerun_of_call;
 pub use self::past::Past;
 pub(crate) use self::recorded_times::FormerTimes;
 pub use self::terms::Terms;

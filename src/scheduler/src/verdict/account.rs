@@ -126,7 +126,7 @@ impl Account {
         self.counted().filter(|run| run.decisive().is_none()).map(|run| run.id)
     }
 
-    pub(super) fn begun_runs(&self) -> impl Iterator<Item = ExecutionId> {
+    pub(crate) fn begun_runs(&self) -> impl Iterator<Item = ExecutionId> {
         self.counted().filter(|run| run.has_run).map(|run| run.id)
     }
 

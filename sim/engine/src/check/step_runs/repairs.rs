@@ -295,9 +295,11 @@ impl Repairs {
         let may_repeat = setup.may_repeat_whole || own.origin.may_repeat;
         let is_marked = self.mark_of(piece).is_some_and(|it| it < requested);
         // The work that a marked step has called counts as finished for that step.
-        let mut callers = piece.callers().skip(own.origin.absent_callers);
-        let is_caller_marked =
-            callers.any(|it| self.marks_of_step(&it).any(|(_, at)| *at < requested));
+        // So it does for a run that the step has called after the mark.
+        let is_caller_marked = piece.callers().enumerate().any(|(depth, it)| {
+            let before = if depth < own.origin.absent_callers { own.run.claim } else { requested };
+            self.marks_of_step(&it).any(|(_, at)| *at < before)
+        });
         // A plan lists a step with a new input, and work of which the record cannot tell. The
         // record does tell what the round before has done.
         let is_listed = |it: &Try| {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::decisions::{decision_inputs, reads};
 use super::{Part, StepProgress, StepStatus, WorkflowRun};
 use crate::model::options::steps::{Source, Step};
-use crate::model::run_values::ValueRules;
+use crate::model::run_values::{Datum, ValueRules};
 
 /// The value of an item, and how many equal ones stand before it; `None` without `for_each`.
 pub type ItemKey = Option<(String, usize)>;
@@ -23,6 +23,14 @@ impl Part {
             (value, std::mem::replace(count, *count + 1))
         };
         parts.map(|part| (part.item.as_ref().map(|it| key(it.text())), part)).collect()
+    }
+
+    /// Returns the key of the part `at` among the `parts` of one step.
+    pub fn key_of(parts: &[Self], at: usize) -> ItemKey {
+        let text = |part: &Self| part.item.as_ref().map(Datum::text);
+        let own = text(parts.get(at)?)?;
+        let count = parts[..at].iter().filter(|it| text(it).as_ref() == Some(&own)).count();
+        Some((own, count))
     }
 
     /// Returns whether it has done work, or may have done some.

@@ -14,7 +14,7 @@ use crate::dispatch::run_context;
 use crate::dispatch::run_times::period;
 use crate::dispatch::timing::time_zone_of;
 use crate::executors::references::{self, Kinds};
-use crate::id::ExecutionId;
+use crate::id::{ExecutionId, JobName};
 use crate::model::execution::{Execution, Outcome, Trigger};
 use crate::model::job::Job;
 use crate::model::options::steps::Link;
@@ -137,21 +137,29 @@ impl Leader {
         Ok(Some((LinkDecision::Wait, format!("it waits for job {name}: {why}"))))
     }
 
-    /// Returns whether a step can start a new run of `job` now, or why that needs `--lost`.
-    fn may_call_anew(
+    /// Decides whether a step can make its `call` of a new run of `job` now, or that needs `--lost`.
+    fn call_anew(
         &mut self,
         at @ (_, state): (Now, &State),
-        job: &Job,
+        (job, call): (&Job, Decided),
         execution: &Execution,
         step: &mut Step,
-    ) -> Result<bool, String> {
+    ) -> Decided {
         if !spares_lost(state, execution) {
-            return Ok(true);
+            return call;
+        }
+        // A client's rerun of an earlier call can still lose work.
+        let mut reruns = state.open_of(job).filter(|it| {
+            it.caller().is_none() && it.called_for().is_some() && it.time() == execution.time()
+        });
+        if let Some(run) = reruns.find(|it| it.called_for() == state.called_for(execution)) {
+            return Ok(Some(wait_for_rerun(run.id, &job.spec.name)));
         }
         let question = Question::LostRerun(execution.time(), execution.id.claim);
         match self.look_up(at, job, question, step) {
             Some((Answer::Error(why), _)) => Err(why),
-            answer => Ok(answer.is_some()),
+            Some(_) => call,
+            None => Ok(None),
         }
     }
 
@@ -169,7 +177,7 @@ impl Leader {
         let call = Ok(Some((LinkDecision::Call(params.clone()), String::new())));
         let can_continue = job.spec.is_workflow() || state.level() >= Level::MISSING_WORK;
         let Some(id) = earlier_call(state, execution).filter(|_| can_continue) else {
-            return if self.may_call_anew(at, job, execution, step)? { call } else { Ok(None) };
+            return self.call_anew(at, (job, call), execution, step);
         };
         let request =
             state.open_execution(execution.run()).and_then(|it| it.course.request.as_ref());
@@ -214,8 +222,7 @@ impl Leader {
         }
         let is_open = time.records.iter().any(|it| state.open_execution(it.id).is_some());
         if is_open || time.account.verdict() == Verdict::Pending {
-            let reason = format!("it waits for run {id} of job {}, which runs again", link.job);
-            return Ok(Some((LinkDecision::Wait, reason)));
+            return Ok(Some(wait_for_rerun(id, &job.spec.name)));
         }
         if time.account.verdict().is_success() {
             return adopted(state, execution, &time);
@@ -233,6 +240,10 @@ impl Leader {
         };
         Ok(Some((decision, String::new())))
     }
+}
+
+fn wait_for_rerun(run: ExecutionId, job: &JobName) -> (LinkDecision, String) {
+    (LinkDecision::Wait, format!("it waits for run {run} of job {job}, which runs again"))
 }
 
 /// Returns the run that this step has called in an earlier round.

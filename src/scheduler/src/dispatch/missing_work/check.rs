@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::losses::{
+    has_round_after, has_unchecked_loss, is_made_up, lost_in, lost_of, lost_pieces,
+};
 use crate::dispatch::repeats::recorded_round;
-use crate::history::query::Page;
 use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::{Execution, Outcome};
 use crate::model::options::steps::{Step, StepRunOn};
 use crate::model::workflow_run::{ItemKey, Part, RepeatFrom, StepStatus, WorkflowRun};
-use crate::time::Wall;
 use crate::verdict::MissingPiece;
 use crate::verdict::recorded::{TimeRecords, is_called};
 
@@ -94,7 +95,12 @@ impl Findings {
             Start::Round(next, last) => {
                 let others = runs.filter(|it| it.id != last.id && is_called(it) == is_called(last));
                 findings.add_round(next, (last, true), from);
-                others.for_each(|other| findings.add_round(next, (other, false), from));
+                for other in others {
+                    findings.add_round(next, (other, false), from);
+                    if has_round_after(other, last) && has_unchecked_loss(time, last, other) {
+                        findings.lost.extend(lost_in(other));
+                    }
+                }
             }
             Start::Whole | Start::Nodes(_) => {
                 let only = if let Start::Nodes(nodes) = start { Some(nodes) } else { None };
@@ -108,6 +114,13 @@ impl Findings {
         findings
     }
 
+    /// Compares a round with the finished work of `others`, which it does not continue.
+    pub(super) fn beside(next: &WorkflowRun, others: &[&Execution], from: &RepeatFrom) -> Self {
+        let mut findings = Self::default();
+        others.iter().for_each(|other| findings.add_round(next, (other, false), from));
+        findings
+    }
+
     fn repeat(&mut self, piece: MissingPiece, cause: Cause) {
         self.repeats.extend(cause.map(|(reason, needs_consent)| Repetition {
             piece,
@@ -118,9 +131,21 @@ impl Findings {
 
     /// Adds the lost work that a new run would do, on the `only` nodes or on all.
     fn add_lost_of(&mut self, time: &TimeRecords, only: Option<&[NodeName]>) {
-        if time.account.verdict().is_success() {
-            return;
+        let is_done = time.account.verdict().is_success();
+        if !is_done {
+            self.add_missing_lost(time, only);
         }
+        // A repetition can lose work that was done before, and a success can tolerate a loss.
+        let has_success = is_done || !time.account.finished_nodes().is_empty();
+        if has_success && only.is_none() && self.lost.is_empty() {
+            let runs = time.records.iter().filter(|it| time.account.counts(it) && !is_called(it));
+            let lost = runs.map(|it| (it, lost_in(it))).filter(|it| !it.1.is_empty());
+            self.lost.extend(lost.filter(|it| !is_made_up(time, it.0)).flat_map(|it| it.1));
+        }
+    }
+
+    /// Adds the lost work that keeps a time from being done.
+    fn add_missing_lost(&mut self, time: &TimeRecords, only: Option<&[NodeName]>) {
         match time.last_run().and_then(|it| Some((it, recorded_round(it)?))) {
             Some((last, round)) => {
                 self.lost = lost_pieces(&round);
@@ -280,71 +305,9 @@ impl Findings {
     }
 }
 
-fn piece(step: &str, key: &ItemKey, node: Option<&NodeName>) -> MissingPiece {
+pub(super) fn piece(step: &str, key: &ItemKey, node: Option<&NodeName>) -> MissingPiece {
     let (item, node) = (key.as_ref().map(|it| it.0.clone()), node.map(ToString::to_string));
     MissingPiece { step: Some(step.to_owned()), item, node, ..MissingPiece::default() }
-}
-
-fn lost_of(step: &str, key: &ItemKey, part: &Part) -> Vec<MissingPiece> {
-    let nodes = part.failed_on().filter(|it| it.1 && part.status != StepStatus::Succeeded);
-    let called_run = part.called.map(|it| it.to_string());
-    let lost = |(node, _)| MissingPiece {
-        lost: true,
-        called_run: called_run.clone(),
-        ..piece(step, key, node)
-    };
-    nodes.map(lost).collect()
-}
-
-/// Returns a run with lost work that the record of a caller does not show: a user has started it
-/// for the work of a called run, or it has tolerated the loss. A run that began afterwards has had
-/// the consent.
-pub(crate) fn lost_rerun_of_call(pages: &[Page], time: Wall) -> Option<ExecutionId> {
-    let records = pages.iter().flat_map(|it| &it.rows).map(|it| &**it);
-    let runs = Vec::from_iter(records.filter(|it| it.course.step.is_none() && it.time() == time));
-    let first_call = runs.iter().filter(|it| is_called(it)).map(|it| it.id).min()?;
-    let has_lost_work = |run: &Execution| match recorded_round(run) {
-        Some(round) => !lost_pieces(&round).is_empty(),
-        None => run.outcome == Outcome::Lost,
-    };
-    let is_followed = |run: &Execution| {
-        runs.iter().any(|other| match other.group == run.group {
-            true => other.course.after == Some(run.id) && other.outcome == Outcome::Succeeded,
-            false => other.id > run.id && Some(other.claimed_at) >= run.finished_at,
-        })
-    };
-    let is_hidden = |run: &Execution| match run.caller() {
-        Some(_) => run.outcome == Outcome::Succeeded,
-        None => run.is_rerun(),
-    };
-    let hidden = runs.iter().filter(|it| is_hidden(it) && it.id >= first_call);
-    hidden.filter(|it| has_lost_work(it) && !is_followed(it)).map(|it| it.group).max()
-}
-
-/// Returns the lost work of the runs that are still open, or that do not count for their time, for
-/// example because they have had newer defaults. A whole run may repeat that too.
-pub(super) fn lost_beside(time: &TimeRecords) -> Vec<MissingPiece> {
-    let is_beside = |it: &&Execution| {
-        let is_run = it.course.step.is_none() && it.course.with.is_none();
-        is_run && (it.outcome.is_open() || !time.account.counts(it))
-    };
-    let lost = |it: &Execution| match recorded_round(it) {
-        Some(round) => lost_pieces(&round),
-        None if it.outcome == Outcome::Lost => {
-            vec![MissingPiece { lost: true, ..MissingPiece::default() }]
-        }
-        None => Vec::new(),
-    };
-    time.records.iter().map(|it| &**it).filter(is_beside).flat_map(lost).collect()
-}
-
-/// Returns all lost work of a run that nobody has marked as done.
-fn lost_pieces(run: &WorkflowRun) -> Vec<MissingPiece> {
-    let own = run.iter().filter(|it| !it.1.is_marked());
-    let own = own.flat_map(|(step, it)| it.parts.iter().map(|part| (&step.name, part)));
-    let all = own.chain(run.set_aside.iter().map(|(name, part)| (name, part)));
-    all.flat_map(|(name, part)| lost_of(name, &part.item.as_ref().map(|it| (it.text(), 0)), part))
-        .collect()
 }
 
 /// Returns the names of the steps whose finished work stands, without cleanups and handlers.

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::check::Repetition;
+use super::uncovered::Uncovered;
 use crate::history::audit_entry::Act;
 use crate::history::query::{Page, Scan, Select, Subject};
 use crate::history::retention::DEEDS_PAGE_MAX;
@@ -106,29 +106,23 @@ impl ClearedChildren {
         }
     }
 
-    /// Returns the repetition if one of these jobs would follow a `time`, and may lack records of
-    /// it. `first` is the start and the id of the parent's oldest known run for that time. The
-    /// `spared` jobs do not follow.
-    pub(super) fn repetition(
+    /// Returns the jobs that may lack records of a `time`, each with the reason. `first` is the
+    /// start and the id of the parent's oldest known run for that time.
+    pub(super) fn at(
         &self,
-        (time, first): (Wall, Option<(Wall, ExecutionId)>),
-        spared: &[JobName],
-    ) -> Option<Repetition> {
+        time: Wall,
+        first: Option<(Wall, ExecutionId)>,
+    ) -> impl Iterator<Item = Uncovered<'_>> {
         // The parent can have lost its earlier records too, and a time can run before it has come.
-        let is_since = |at: Wall| at > time || first.is_some_and(|(began, _)| at >= began);
-        let deleted = self.deleted_at.iter().filter(|(_, at)| is_since(**at));
+        let is_since = move |at: Wall| at > time || first.is_some_and(|(began, _)| at >= began);
+        let deleted = self.deleted_at.iter().filter(move |(_, at)| is_since(**at));
         let deleted = deleted.map(|(job, _)| (job, "its history was deleted"));
-        let is_later = |index: LogIndex| first.is_some_and(|(_, run)| index > run.claim);
-        let newer = self.created.iter().filter(|(_, index)| is_later(**index));
+        let is_later = move |index: LogIndex| first.is_some_and(|(_, run)| index > run.claim);
+        let newer = self.created.iter().filter(move |(_, index)| is_later(**index));
         let newer =
             newer.map(|(job, _)| (job, "it was created since, and may replace another job"));
-        let (job, why) = deleted.chain(newer).find(|(job, _)| !spared.contains(job))?;
-        let child = if self.hidden.contains(job) {
-            "a child job that is hidden from your role".to_owned()
-        } else {
-            format!("its child job {job}")
-        };
-        Some(Repetition::of_run(format!("{child} may have run, because {why}")))
+        let all = deleted.chain(newer);
+        all.map(|(job, why)| Uncovered { job, is_hidden: self.hidden.contains(job), why })
     }
 
     /// Keeps the hidden jobs from following the planned runs for times before the deletion.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chrono::NaiveDate;
 
-use super::hidden_children::is_lost;
+use super::followed::is_lost;
 use super::recorded_times::ZONES_APART;
 use crate::dispatch::run_times::{period, recorded_day, zone_at};
 use crate::dispatch::timing::{Schedules, time_zone_of};

@@ -1,21 +1,20 @@
 //! The work of the child jobs that a restricted role cannot see: [`HiddenChildren`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::children_in_doubt::ChildrenInDoubt;
 use super::cleared_children::TrimmedChildren;
+use super::followed::Followed;
 use crate::history::query::{Page, Select};
 use crate::id::{ExecutionId, JobName};
 use crate::model::access::Role;
-use crate::model::execution::{Execution, Outcome};
-use crate::model::job::Job;
+use crate::model::execution::Execution;
 use crate::model::options::RunOn;
 use crate::model::rerun::PlannedRuns;
 use crate::state::State;
 use crate::state::level::Level;
 use crate::time::Wall;
-use crate::verdict::may_have_effect;
 
 /// Finds the hidden jobs that a rerun has to spare: call [`Self::read`] with the unfiltered answer
 /// to each [`Self::next_query`]. The client must not see their names.
@@ -30,8 +29,7 @@ pub struct HiddenChildren {
     /// The jobs that are still to be read, the next one last, and its last record so far.
     unread: Vec<JobName>,
     after: Option<ExecutionId>,
-    /// The jobs that have done work for each time, and whether all of that was lost.
-    followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
+    followed: Followed,
     /// The jobs that may lack records because of the limits of the history.
     pub(super) trimmed: TrimmedChildren,
     /// The times that a lost cluster had still to run for these jobs.
@@ -54,7 +52,7 @@ impl HiddenChildren {
                 children.unread.push(job.spec.name.clone());
                 children.in_doubt.add_job(whole, job);
                 children.add(whole.open_of(job));
-                add_recalled(&mut children.followed, whole, job);
+                children.followed.add_recalled(whole, job);
             }
         }
         children
@@ -79,23 +77,18 @@ impl HiddenChildren {
     fn add<'a>(&mut self, records: impl Iterator<Item = &'a Arc<Execution>>) {
         for execution in records.filter(|it| !it.follows_variant()) {
             self.in_doubt.add_record(execution);
-            if !may_have_effect(execution) {
-                continue;
-            }
-            let of_time = self.followed.entry(execution.time()).or_default();
-            *of_time.entry(execution.job.clone()).or_insert(true) &= is_lost(execution);
+            self.followed.add(execution);
         }
     }
 
     /// Returns the jobs that have done work for a time.
     pub(super) fn at(&self, time: Wall) -> impl Iterator<Item = &JobName> {
-        let same_time = self.followed.get(&time).into_iter().flat_map(BTreeMap::keys);
-        same_time.chain(self.in_doubt.former_days.done_at(time))
+        self.followed.at(time).chain(self.in_doubt.former_days.done_at(time))
     }
 
-    /// Returns whether one of these jobs has only lost work for a time.
+    /// Returns whether one of these jobs has lost work for a time.
     pub(super) fn has_lost(&self, time: Wall) -> bool {
-        self.followed.get(&time).is_some_and(|jobs| jobs.values().any(|all_lost| *all_lost))
+        self.followed.lost_at(time).next().is_some()
     }
 
     /// Returns whether one of these jobs is active for a time, and so can still lose work.
@@ -119,21 +112,4 @@ impl HiddenChildren {
             }
         });
     }
-}
-
-/// Adds the work that the state knows of a job, whichever records the history has deleted.
-pub(super) fn add_recalled(
-    followed: &mut BTreeMap<Wall, BTreeMap<JobName, bool>>,
-    state: &State,
-    job: &Job,
-) {
-    for (time, is_lost) in state.recalled(job).effects() {
-        *followed.entry(time).or_default().entry(job.spec.name.clone()).or_insert(true) &= is_lost;
-    }
-}
-
-/// Returns whether nobody knows if an execution has done its work.
-pub(super) fn is_lost(execution: &Execution) -> bool {
-    (execution.outcome == Outcome::Lost || execution.course.is_in_doubt)
-        && execution.outcome != Outcome::Succeeded
 }

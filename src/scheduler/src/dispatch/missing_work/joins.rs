@@ -20,7 +20,7 @@ impl Past {
         let lineage = work.rest.round.as_ref().and_then(|it| it.record.course.lineage.as_ref());
         let is_decided = |join: &JobName| {
             self.recorded.get(join).is_some_and(|times| times.contains(&time))
-                || self.followed.get(&time).is_some_and(|it| it.contains_key(join))
+                || self.followed.has(join, time)
         };
         let is_apart = |edge: (&JobName, &JobName), root| {
             let own = lineage.and_then(|it| it.origins.get(root).copied());

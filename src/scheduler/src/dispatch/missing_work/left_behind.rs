@@ -3,40 +3,46 @@
 //! They have no record of a skip, so a report does not know that they lack this time. A backfill
 //! with children tells its rerun about each job whose history shows that it has not run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::past::Past;
-use super::terms::Terms;
-use super::work::Work;
+use super::uncovered::Uncovered;
 use crate::id::JobName;
 use crate::model::execution::{Execution, Outcome};
 use crate::model::job::Job;
 use crate::verdict::Verdict;
-use crate::verdict::recorded::{TimeRecords, results_of};
+use crate::verdict::recorded::{TimeRecords, is_called, results_of};
 
 /// The most jobs that a note names.
 const NAMED_MAX: usize = 5;
 
 impl Past {
     /// Returns the jobs that may catch up with a time for which this one has succeeded, and a note
-    /// about those that may lack it and do not follow.
+    /// about those that may lack it and do not follow, or follow and may have run.
     pub(crate) fn left_behind(&self, time: &TimeRecords) -> (BTreeSet<JobName>, Option<String>) {
         let (mut following, mut kept) = (BTreeSet::new(), Vec::new());
-        let done = self.followers(time.account.time);
+        let done = BTreeSet::from_iter(self.followers(time.account.time));
         if let Some(run) = success_without_children(time) {
-            let common = self.obstacle_for_all(time, run);
-            // Each job in turn is the only one that is not spared.
-            let mut spared = Vec::from_iter(self.recorded.keys().chain(&done).cloned());
-            for (at, job) in self.recorded.keys().enumerate() {
-                spared.swap_remove(at);
-                match common.clone().or_else(|| self.obstacle(time, job, &mut spared)) {
+            let at = (time.account.time, None);
+            let mut uncovered = BTreeMap::new();
+            for it in self.uncovered(at, time.records.iter()).filter(|it| !done.contains(it.job)) {
+                uncovered.entry(it.job).or_insert(it);
+            }
+            // A hidden job would follow any of the others.
+            let hidden = uncovered.values().find(|it| it.is_hidden).map(ToString::to_string);
+            let common = self.obstacle_for_all(time, run).or(hidden);
+            for job in self.recorded.keys() {
+                let own = || match self.state.firsts_of(job).len() {
+                    0 | 1 => {
+                        uncovered.get(job).map(|it| format!("it may have run, because {}", it.why))
+                    }
+                    _ => Some("it has another root job too".to_owned()),
+                };
+                match common.clone().or_else(own) {
                     None => drop(following.insert(job.clone())),
                     Some(why) => kept.extend((!done.contains(job)).then_some((job, why))),
                 }
-                spared.push(job.clone());
-                let last = spared.len() - 1;
-                spared.swap(at, last);
             }
         } else {
             let children = self.own_children().filter(|job| self.lacks_record(job, time));
@@ -53,7 +59,12 @@ impl Past {
                 time.account.time
             )
         });
-        (following, note)
+        let follows = |it: &Uncovered<'_>| {
+            (it.is_hidden || following.contains(it.job)) && !done.contains(it.job)
+        };
+        let old = self.younger_than(time.account.time).find(follows);
+        let warning = old.filter(|_| !following.is_empty()).map(|it| it.to_string());
+        (following, warning.into_iter().chain(note).reduce(|one, other| format!("{one}; {other}")))
     }
 
     /// Returns its children that are read.
@@ -79,30 +90,14 @@ impl Past {
         let was_asked = self.own_children().any(|it| it.revision.0 < run.id.claim.0);
         let why = if !account.is_uniform() {
             "its root job has run with different parameters"
+        } else if records.iter().all(|it| it.outcome != Outcome::Succeeded || is_called(it)) {
+            "its root job was only called by a step, which keeps no results for children"
         } else if !was_asked && results_of(account, records).is_none_or(|it| it.is_empty()) {
             "the children were saved since, so their parent may have kept no results"
         } else {
             return None;
         };
         Some(why.to_owned())
-    }
-
-    /// Returns why a job cannot follow now. `spared` has the others, and the jobs that have run.
-    fn obstacle(
-        &self,
-        time: &TimeRecords,
-        job: &JobName,
-        spared: &mut Vec<JobName>,
-    ) -> Option<String> {
-        if self.state.firsts_of(job).len() > 1 {
-            return Some("it has another root job too".to_owned());
-        }
-        let (mut work, at) = (Work::default(), (time.account.time, None));
-        std::mem::swap(&mut work.request().spared, spared);
-        self.check_cleared(&mut work, at, time.records.iter(), &Terms::new(false));
-        std::mem::swap(&mut work.request().spared, spared);
-        let own = format!("its child job {job} ");
-        work.repeats.pop().map(|it| it.reason.replacen(&own, "it ", 1))
     }
 }
 

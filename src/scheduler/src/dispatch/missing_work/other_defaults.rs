@@ -12,7 +12,7 @@ use crate::model::execution::Execution;
 use crate::model::job::Job;
 use crate::model::run_values::Values;
 use crate::verdict::may_have_effect;
-use crate::verdict::recorded::TimeRecords;
+use crate::verdict::recorded::{TimeRecords, is_called};
 
 impl Work {
     /// Asks for consent if a time gets the present defaults, and a run with values from before the
@@ -24,41 +24,36 @@ impl Work {
         named: &Values,
         terms: &Terms,
     ) {
-        // A rerun takes the values of the run before it.
-        let has_old_values = |run: &Execution| {
-            time.records.iter().any(|it| is_before_edit(job, it) && params(it) == params(run))
-        };
-        if let Some(run) = other_work(time).find(|it| has_old_values(it) && agrees(it, named)) {
-            self.doubt_defaults(run, terms);
+        let mut others = other_work(time);
+        if let Some(run) = others.find(|it| has_old_values(job, time, it) && agrees(it, named)) {
+            let id = run.group;
+            let reason =
+                format!("the record cannot tell whether run {id} had the defaults of its day");
+            self.add_repeat(Repetition::of_run(reason), terms);
         }
-    }
-
-    /// Asks for consent if a run from before the last edit goes on with its values, and a later one
-    /// has done work with the present defaults.
-    pub(crate) fn check_later_defaults(&mut self, job: &Job, time: &TimeRecords, terms: &Terms) {
-        let own = time.records.iter().filter(|it| time.account.counts(it));
-        let Some(first) = own.filter(|it| is_before_edit(job, it)).min_by_key(|it| it.id) else {
-            return;
-        };
-        let defaults = job.spec.rules().params.with_defaults(Values::new());
-        if other_work(time).any(|it| it.id > first.id && agrees(it, &defaults)) {
-            self.doubt_defaults(first, terms);
-        }
-    }
-
-    fn doubt_defaults(&mut self, run: &Execution, terms: &Terms) {
-        let id = run.group;
-        let reason = format!("the record cannot tell whether run {id} had the defaults of its day");
-        self.add_repeat(Repetition::of_run(reason), terms);
     }
 }
 
+/// Returns whether a run for `time` has the present defaults, or may have earlier ones.
+pub(super) fn may_have_defaults(job: &Job, time: &TimeRecords, run: &Execution) -> bool {
+    agrees(run, &job.spec.rules().params.with_defaults(Values::new()))
+        || has_old_values(job, time, run)
+}
+
+/// Returns whether the values of a run are from before the last edit. A rerun takes those of the
+/// run before it.
+fn has_old_values(job: &Job, time: &TimeRecords, run: &Execution) -> bool {
+    time.records.iter().any(|it| is_before_edit(job, it) && params(it) == params(run))
+}
+
 /// Returns the work that runs with other values have done for a time without values of its own.
-fn other_work(
+pub(super) fn other_work(
     TimeRecords { account, records, .. }: &TimeRecords,
 ) -> impl Iterator<Item = &Arc<Execution>> {
+    // A call is not checked against other runs, so it does not decide about the values.
+    let is_own = |run| !records.iter().any(|it| it.group == run && is_called(it));
     let has_values =
-        account.was_due() || (account.has_regular_run() && account.last_run().is_some());
+        account.was_due() || (account.has_regular_run() && account.begun_runs().any(is_own));
     let usual = records.iter().filter(|it| it.course.with.is_none() && !it.follows_variant());
     usual.filter(move |it| !has_values && !account.counts(it) && may_have_effect(it))
 }

@@ -7,8 +7,11 @@ use std::time::Duration;
 use super::check::Repetition;
 use super::children_in_doubt::ChildrenInDoubt;
 use super::cleared_children::{ClearedChildren, TrimmedChildren};
-use super::hidden_children::{HiddenChildren, add_recalled, is_lost};
+use super::followed::Followed;
+use super::hidden_children::HiddenChildren;
+use super::other_defaults::may_have_defaults;
 use super::recorded_times::{FormerTimes, ZONES_APART, had_other_schedule};
+use super::rivals::Rerun;
 use super::terms::Terms;
 use super::work::Work;
 use crate::dispatch::awaited_runs::last_unskipped;
@@ -41,8 +44,8 @@ pub struct Past {
     after: Option<ExecutionId>,
     /// The records of the job itself.
     pub pages: Vec<Page>,
-    /// The jobs after it that have done work for each time, and whether all of that was lost.
-    pub(super) followed: BTreeMap<Wall, BTreeMap<JobName, bool>>,
+    /// The work of the jobs after it.
+    pub(super) followed: Followed,
     /// The jobs after it that were skipped, each with the time.
     skipped: BTreeSet<(Wall, JobName)>,
     /// The jobs after it that are read, each with the times for which it has a record.
@@ -54,7 +57,7 @@ pub struct Past {
     #[doc(hidden)]
     pub cleared: ClearedChildren,
     /// The jobs after it that may lack records because of the limits of the history.
-    trimmed: TrimmedChildren,
+    pub(super) trimmed: TrimmedChildren,
     /// The times that a lost cluster had still to run for the jobs after it.
     in_doubt: ChildrenInDoubt,
 }
@@ -105,7 +108,7 @@ impl Past {
             self.recorded.entry(job.spec.name.clone()).or_default();
             self.in_doubt.add_job(&state, job);
             self.add_followers(state.open_of(job));
-            add_recalled(&mut self.followed, &state, job);
+            self.followed.add_recalled(&state, job);
         }
         self
     }
@@ -138,18 +141,13 @@ impl Past {
             if let Some(times) = self.recorded.get_mut(&execution.job) {
                 times.insert(execution.time());
             }
-            if !may_have_effect(execution) {
-                continue;
-            }
-            let of_time = self.followed.entry(execution.time()).or_default();
-            *of_time.entry(execution.job.clone()).or_insert(true) &= is_lost(execution);
+            self.followed.add(execution);
         }
     }
 
     /// Returns the jobs after this one that have done work for a time.
     pub fn followers(&self, time: Wall) -> Vec<JobName> {
-        let seen = self.followed.get(&time).into_iter().flat_map(BTreeMap::keys);
-        let seen = seen.chain(self.in_doubt.former_days.done_at(time));
+        let seen = self.followed.at(time).chain(self.in_doubt.former_days.done_at(time));
         BTreeSet::from_iter(seen.chain(self.hidden.at(time))).into_iter().cloned().collect()
     }
 
@@ -289,8 +287,7 @@ impl Past {
         let time = time.account.time;
         self.check_lost_children(time, terms)?;
         // An active run can lose its work after this check.
-        let followers = self.followed.get(&time).into_iter().flat_map(BTreeMap::keys);
-        let mut jobs = followers.filter_map(|it| self.state.job(it)).map(|it| &**it);
+        let mut jobs = self.followed.at(time).filter_map(|it| self.state.job(it)).map(|it| &**it);
         let is_active = is_pending
             || self.state.is_at_work(&self.job, time)
             || self.is_late(time)
@@ -304,9 +301,7 @@ impl Past {
         if terms.includes_lost {
             return Ok(());
         }
-        let all = self.followed.get(&time).into_iter().flatten();
-        let lost = all.filter(|(_, is_lost)| **is_lost).map(|it| it.0);
-        match lost.chain(self.in_doubt.at(time)).next() {
+        match self.followed.lost_at(time).chain(self.in_doubt.at(time)).next() {
             Some(job) => {
                 Err(RepeatError::Impossible(format!("its child job {job}: {}", Work::LOST)))
             }
@@ -379,62 +374,6 @@ impl Past {
         work.complete().map(Some)
     }
 
-    /// Returns the warning about the children that follow a time without any record.
-    ///
-    /// # Errors
-    /// If one of them follows only with a consent that the terms lack.
-    pub(crate) fn check_unrecorded(
-        &self,
-        time: Wall,
-        terms: &Terms,
-    ) -> Result<Option<String>, String> {
-        let mut work = Work::default();
-        self.check_cleared(&mut work, (time, None), std::iter::empty(), terms);
-        match work.refused_repeats() {
-            Some(why) => Err(why),
-            None => Ok(work.repeats.pop().map(|it| it.reason).or(work.warning)),
-        }
-    }
-
-    /// Asks for consent if a child would follow whose history may not cover a time with `records`.
-    /// A time before the whole history only gets a warning, because it may never have run, unless
-    /// the state has `recalled` its regular run.
-    pub(super) fn check_cleared<'a>(
-        &self,
-        work: &mut Work,
-        (time, recalled): (Wall, Option<ExecutionId>),
-        records: impl Iterator<Item = &'a Arc<Execution>>,
-        terms: &Terms,
-    ) {
-        let first = records.min_by_key(|it| (it.claimed_at, it.id));
-        let first = recalled.map(|run| (time, run)).or(first.map(|it| (it.claimed_at, it.group)));
-        let cleared = self.cleared.repetition((time, first), work.spared());
-        let unclear = cleared.or_else(|| self.trimmed_child((time, first?.0), work.spared()));
-        if work.request().is_without_children {
-            return;
-        }
-        match unclear {
-            Some(unclear) => work.add_repeat(unclear, terms),
-            None => {
-                work.warning = self.trimmed_child((time, time), work.spared()).map(|it| it.reason);
-            }
-        }
-    }
-
-    /// Returns the repetition if a child would follow whose records the limits may have deleted.
-    fn trimmed_child(&self, (time, first): (Wall, Wall), spared: &[JobName]) -> Option<Repetition> {
-        let follows = |job: &&JobName| !spared.contains(job);
-        let child = match self.trimmed.at(time, first).find(follows) {
-            Some(job) => format!("its child job {job}"),
-            None => {
-                self.hidden.trimmed.at(time, first).find(follows)?;
-                "a child job that is hidden from your role".to_owned()
-            }
-        };
-        let why = "its history no longer reaches back that far";
-        Some(Repetition::of_run(format!("{child} may have run, because {why}")))
-    }
-
     /// Returns the repetition if the job's own history was deleted after a time had come, and
     /// neither the schedule nor a run of its own has taken up that time since. A call does not say
     /// what the schedule has done.
@@ -470,24 +409,6 @@ impl Past {
         Ok(())
     }
 
-    /// Checks the rerun of `execution` against the other runs for its time.
-    fn check_other_runs(
-        &self,
-        work: &mut Work,
-        (execution, has_begun): (&Execution, bool),
-        time: &TimeRecords,
-        terms: &Terms,
-    ) {
-        if execution.is_for_now() {
-            return;
-        }
-        if !has_begun && time.account.counts(execution) {
-            self.check_earlier_runs(work, time, terms);
-        } else if has_begun && !is_called(execution) {
-            work.check_later_defaults(&self.job, time, terms);
-        }
-    }
-
     /// Checks the rerun of a skipped or missed run against all runs for its time. Nobody has
     /// decided yet that it may repeat what an earlier one has done.
     fn check_earlier_runs(&self, work: &mut Work, time: &TimeRecords, terms: &Terms) {
@@ -509,7 +430,7 @@ impl Past {
     pub fn of_run(&self, execution: &Arc<Execution>, terms: &Terms) -> Result<Work, RepeatError> {
         let (Self { state, job, pages, .. }, run) = (self, execution.group);
         let refuse = |why: &str| Err(RepeatError::Impossible(why.to_owned()));
-        let insists = matches!(terms.from, RepeatFrom::Start | RepeatFrom::Step(_));
+        let insists = terms.insists();
         let has_steps = execution.course.workflow.is_some();
         self.check_record(execution, terms)?;
         let is_alone = has_steps && insists;
@@ -542,36 +463,60 @@ impl Past {
         if has_steps && work.rest.round.is_none() {
             return refuse("the job has no steps now");
         }
-        let has_begun = time.account.last_run().is_some();
-        let accounts = self.accounts(time.account.params);
-        let account = accounts.at(execution.time());
+        let accounts = self.accounts(time.account.params.clone());
+        let mut all = accounts.with_records(execution.time(), &Values::new());
+        work.check_rivals(job, Rerun { run: execution, planned: &time, all: &all }, terms)?;
         if !insists {
-            let mut recorded = accounts.with_records(execution.time(), &Values::new());
-            self.check_other_runs(&mut work, (execution, has_begun), &recorded, terms);
-            recorded.records.push(Arc::clone(execution));
-            work.check_damage(job, &recorded, terms);
+            let has_begun = time.account.last_run().is_some();
+            if !has_begun && !execution.is_for_now() && all.account.counts(execution) {
+                self.check_earlier_runs(&mut work, &all, terms);
+            }
+            all.records.push(Arc::clone(execution));
+            work.check_damage(job, &all, terms);
         }
-        let runs = accounts.runs_for(execution.time());
-        let records = runs.iter().flat_map(|it| &it.records).chain([execution]);
-        let sets_values = account.was_due() || !has_other_work(&account, records.clone());
-        let is_usual = account.is_uniform() || (sets_values && account.counts(execution));
-        // A time that was done before has run again on request, and so do its children.
-        if !insists
-            && (has_succeeded
-                || work.request().adds_work
-                || execution.is_for_now()
-                || (is_usual && !account.verdict().is_success()))
-        {
-            work.request().spared = self.spared(execution.time(), terms);
-            let at = (execution.time(), account.recalled_regular_run());
-            self.check_cleared(&mut work, at, records, terms);
-        } else {
-            self.check_lost_children(execution.time(), terms)?;
-        }
+        self.choose_children(&mut work, (execution, has_succeeded), (&accounts, &all), terms)?;
         if !execution.is_for_now() {
             self.warn_of_joins(&mut work, execution.time());
         }
         Ok(work)
+    }
+
+    /// Decides which children follow the rerun of `execution`. `all` has the runs for its time.
+    fn choose_children(
+        &self,
+        work: &mut Work,
+        (execution, has_succeeded): (&Arc<Execution>, bool),
+        (accounts, all): (&Accounts, &TimeRecords),
+        terms: &Terms,
+    ) -> Result<(), RepeatError> {
+        let (account, time) = (&all.account, execution.time());
+        if terms.insists() {
+            return self.check_lost_children(time, terms);
+        }
+        let runs = accounts.runs_for(time);
+        let records = runs.iter().flat_map(|it| &it.records).chain([execution]);
+        let sets_values = account.was_due() || !has_other_work(account, records.clone());
+        let is_usual = account.is_uniform() || (sets_values && account.counts(execution));
+        // A time that was done before has run again on request, and so do its children.
+        if has_succeeded
+            || work.request().adds_work
+            || execution.is_for_now()
+            || (is_usual && !account.verdict().is_success())
+        {
+            work.request().spared = self.spared(time, terms);
+            self.check_cleared(work, (time, account.recalled_regular_run()), records, terms);
+            return Ok(());
+        }
+        if !sets_values
+            && !account.verdict().is_success()
+            && !work.request().is_without_children
+            && may_have_defaults(&self.job, all, execution)
+            && !self.followers(time).is_empty()
+        {
+            let reason = "a child job has run, and the record cannot tell after which defaults";
+            work.add_repeat(Repetition::of_run(reason.to_owned()), terms);
+        }
+        self.check_lost_children(time, terms)
     }
 }
 

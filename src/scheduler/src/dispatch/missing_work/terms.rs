@@ -23,6 +23,11 @@ pub struct Terms {
 }
 
 impl Terms {
+    /// Returns whether the user has named finished work that is to run again.
+    pub(super) fn insists(&self) -> bool {
+        matches!(self.from, RepeatFrom::Start | RepeatFrom::Step(_))
+    }
+
     /// Asks for all missing work, by the present definition of the job.
     pub fn new(includes_lost: bool) -> Self {
         let (from, version) = (RepeatFrom::Failures, Some(Version::Current));

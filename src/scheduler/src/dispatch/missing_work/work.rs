@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::check::{Findings, Repetition, Start, lost_beside};
+use super::check::{Findings, Repetition, Start};
 use super::former_days::precedes_parents;
+use super::losses::lost_beside;
 use super::terms::Terms;
 use crate::dispatch::repeats::{self, RepeatError, Version};
 use crate::dispatch::run_times::recorded_zone;

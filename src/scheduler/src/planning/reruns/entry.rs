@@ -45,8 +45,8 @@ impl Entry<'_> {
         // Without a regular run, the rerun of a root job has the values of the last backfill.
         if time.account.has_regular_run() || self.job.spec.is_child() {
             work.check_other_defaults(self.job, &time, &Values::new(), &terms);
-        } else {
-            work.check_later_defaults(self.job, &time, &terms);
+        } else if let Err(why) = work.check_rivals_of_time(self.job, &time, &terms) {
+            return self.block(why.to_string());
         }
         work.rest.request.is_by_present_schedule |= self.times.is_of_lost_backfill(self.time);
         let absent = Line { reason: Work::ABSENT.to_owned(), ..self.line.about(&work.absent) };

@@ -313,7 +313,16 @@ impl State {
     /// Keeps a backfill from a time for which another run has done work since its plan.
     pub(super) fn overtake_backfill(&mut self, execution: &Execution) -> Option<()> {
         let time = execution.time();
-        let backfill = self.backfill_of(&execution.job).filter(|it| it.plan.read_at.is_some())?;
+        // One that repeats all work has only the consent for finished work.
+        let is_unagreed_loss = |backfill: &Backfill| {
+            let round = execution.course.workflow.as_ref();
+            self.level >= Level::RECORDED_WORK
+                && !backfill.plan.options.includes_lost
+                && (execution.outcome == Outcome::Lost
+                    || round.is_some_and(|it| it.lost_steps().next().is_some()))
+        };
+        let backfill = self.backfill_of(&execution.job);
+        let backfill = backfill.filter(|it| it.plan.read_at.is_some() || is_unagreed_loss(it))?;
         let mut params = execution.course.request.iter().flat_map(|it| &it.params);
         let is_same_work = execution.course.with.is_none()
             && params.all(|(name, it)| {

@@ -15,8 +15,9 @@ use crate::id::{ExecutionId, NodeName};
 use crate::model::execution::{Execution, Outcome, RunResult, Trigger};
 use crate::model::job::Job;
 use crate::model::options::steps::{CALL_DEPTH_MAX, StepRunOn};
-use crate::model::run_details::{Caller, LinkProgress, RunRequest};
+use crate::model::run_details::{CalledFor, Caller, LinkProgress, RunRequest};
 use crate::model::run_values::Values;
+use crate::model::workflow_run::Part;
 use crate::state::State;
 use crate::state::command::{LinkDecision, Placement};
 use crate::state::command_result::Fate;
@@ -122,6 +123,7 @@ impl State {
         let mut request = RunRequest::new(params, Values::new());
         (request.time, request.caller) = (Some(step.time()), Some(caller));
         (request.is_without_children, request.nodes) = (true, nodes.to_vec());
+        request.called_for = self.called_for(step).filter(|_| self.level >= Level::RECORDED_WORK);
         let cause = Cause { request: Some(Arc::new(request)), ..Cause::default() };
         let rows = self.open_waiting(turn, &job, Trigger::Manual, turn.stamp, cause);
         if rows.fate == Fate::Ends {
@@ -129,6 +131,15 @@ impl State {
         }
         self.note_call(turn, step, &job, rows.first);
         Ok(())
+    }
+
+    /// Returns the piece of work for which the open execution of a step calls a job.
+    pub(crate) fn called_for(&self, execution: &Execution) -> Option<CalledFor> {
+        let own = execution.course.step.as_ref()?;
+        let run = self.open_execution(own.run)?;
+        let (step, progress) = run.course.workflow.as_ref()?.step(own.position)?;
+        let item = Part::key_of(&progress.parts, own.part);
+        Some(CalledFor::new(run.called_for(), run.job_created, &step.name, &item))
     }
 
     fn note_call(&mut self, turn: &mut Turn, step: &Execution, job: &Job, run: ExecutionId) {

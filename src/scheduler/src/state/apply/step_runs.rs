@@ -198,6 +198,14 @@ impl State {
         {
             return Err(Reject::Changed);
         }
+        // Among called runs, only one for the same step and item is a rival.
+        let replaces =
+            |it: &Arc<Execution>| it.called_for() == execution.called_for() && is_rival(it);
+        if execution.called_for().is_some()
+            && self.job(&execution.job).is_some_and(|job| self.open_of(job).any(replaces))
+        {
+            return Err(Reject::Changed);
+        }
         if self.has_changed_children(slice::from_ref(&execution.job), [execution.time()], *read_at)
             || self.is_cleared_after(&execution.job, *read_at)
         {

@@ -14,6 +14,7 @@ mod missing_work;
 mod repeats;
 mod reruns;
 mod retry_nodes;
+mod rivals;
 mod runs;
 mod settings;
 mod timeouts;

@@ -119,6 +119,34 @@ fn child_that_has_run_is_spared_although_its_parent_has_failed_with_an_earlier_d
 }
 
 #[test]
+fn child_that_catches_up_with_a_time_before_its_history_is_named_in_a_warning() {
+    let limits = Limits { age: Duration::from_secs(7 * 86_400), ..Limits::default() };
+    let mut cluster = Cluster::keeping(daily("job", 13), limits);
+    cluster.put(child("left", &["job"]));
+    // Only a history that has a record says how far it reaches back.
+    cluster.run();
+    cluster.finish(|_| Outcome::Succeeded);
+    cluster.backfill_like_api(false);
+    cluster.succeed("job");
+    let note = cluster.backfill_like_api(true);
+    assert!(note.contains("left may have run, because its history no longer reaches"), "{note}");
+    assert_eq!(cluster.active(), "left");
+}
+
+#[test]
+fn child_does_not_catch_up_with_a_time_that_only_a_call_has_done() {
+    let mut cluster = Cluster::new(daily("job", 13));
+    cluster.put(child("left", &["job"]));
+    cluster.put(json!({ "name": "caller", "steps": [links::call("job")] }));
+    let caller = Arc::clone(cluster.bench.state.job(&job_name("caller")).unwrap());
+    cluster.ask_job_for(&caller, &json!({ "for": DAY }), None).unwrap();
+    cluster.succeed("job");
+    let note = cluster.backfill_like_api(true);
+    assert!(note.contains("only called by a step"), "{note}");
+    assert_eq!(cluster.active(), "");
+}
+
+#[test]
 fn new_child_keeps_no_sibling_from_following() {
     let mut cluster = after_backfill_alone();
     cluster.put(child("new", &["job"]));
