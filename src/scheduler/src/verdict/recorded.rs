@@ -305,7 +305,8 @@ impl Accounts {
     }
 
     /// Returns the account of one run, with the later runs for its time. The runs that other steps
-    /// have called do other work than a called one. `None` if the run has no record.
+    /// have called, and their reruns, do other work than a called one. `None` if the run has no
+    /// record.
     pub(crate) fn since<'a>(
         run: ExecutionId,
         pages: &'a [Page],
@@ -317,8 +318,12 @@ impl Accounts {
         let all: BTreeMap<_, _> = all.map(|it| ((it.group, it.id), Arc::clone(it))).collect();
         let first = Arc::clone(all.values().next().filter(|it| it.group == run)?);
         let doubted = doubted(all.values());
-        let follows =
-            |it: &Execution| it.concerns_schedule() && !(is_called(&first) && is_called(it));
+        let follows = |it: &Execution| {
+            let calls = first.called_for().zip(it.called_for());
+            it.concerns_schedule()
+                && !(is_called(&first) && is_called(it))
+                && calls.is_none_or(|(own, other)| own == other)
+        };
         let all = Vec::from_iter(all.into_values().filter(|it| it.group == run || follows(it)));
         let scan = pages.iter().fold(Scan::default(), |all, page| all.and(page.scan));
         let mut accounts = Self { doubted, ..Self::new(&BTreeMap::new(), scan, Values::new()) };

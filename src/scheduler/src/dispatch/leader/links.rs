@@ -137,7 +137,7 @@ impl Leader {
         Ok(Some((LinkDecision::Wait, format!("it waits for job {name}: {why}"))))
     }
 
-    /// Decides whether a step can make its `call` of a new run of `job` now, or that needs `--lost`.
+    /// Decides whether a step can make its `call` of a new run now, or needs `--lost` for that.
     fn call_anew(
         &mut self,
         at @ (_, state): (Now, &State),
@@ -207,12 +207,14 @@ impl Leader {
             Vec::from_iter(params.iter().filter(|it| old.get(it.0) != Some(it.1)).map(|it| it.0));
         let has_work =
             time.account.has_work_to_keep() || time.records.iter().any(|it| may_have_effect(it));
-        if !changed.is_empty() && !has_work {
+        // A new default does not change the work that has begun. Another value in the step does.
+        let given = changed.iter().find(|it| named.contains(&it.to_ascii_lowercase()));
+        let keeps_values =
+            given.is_none() && time.last_run().is_some() && can_have(job, old.clone());
+        if !changed.is_empty() && !has_work && !keeps_values {
             return call;
         }
-        // A new default does not change the work that has begun. Another value in the step does.
-        if let Some(name) = changed.into_iter().find(|it| named.contains(&it.to_ascii_lowercase()))
-        {
+        if let Some(name) = given {
             let advice = "it may have done work with another value of the parameter";
             if !terms.allows_repeats {
                 return Err(refusal(&format!("{advice} {name}")));
@@ -236,10 +238,17 @@ impl Leader {
             None if !request.nodes.is_empty() => {
                 LinkDecision::CallOn(request.params, request.nodes)
             }
-            None => LinkDecision::Call(params),
+            None => LinkDecision::Call(request.params),
         };
         Ok(Some((decision, String::new())))
     }
+}
+
+/// Returns whether a run of a job can still have these values, as far as it has their parameters.
+fn can_have(job: &Job, mut values: Values) -> bool {
+    let declared = &job.spec.rules().params;
+    values.retain(|name, _| declared.get(name).is_ok());
+    declared.of_run(&values).is_ok()
 }
 
 fn wait_for_rerun(run: ExecutionId, job: &JobName) -> (LinkDecision, String) {

@@ -49,6 +49,8 @@ impl Past {
             let why = "no record shows whether it has run";
             kept.extend(children.map(|job| (&job.spec.name, why.to_owned())));
         }
+        // The advice is for a job that can run first.
+        kept.sort_by_cached_key(|(job, _)| !self.is_own_child(job));
         let note = kept.first().map(|(first, why)| {
             let names = Vec::from_iter(kept.iter().take(NAMED_MAX).map(|it| it.0.as_str()));
             let more = if kept.len() > NAMED_MAX { " and more" } else { "" };
@@ -69,8 +71,11 @@ impl Past {
 
     /// Returns its children that are read.
     fn own_children(&self) -> impl Iterator<Item = &Arc<Job>> {
-        let all = self.recorded.keys().filter_map(|it| self.state.job(it));
-        all.filter(|it| it.spec.rules().parents.contains(&self.job.spec.name))
+        self.recorded.keys().filter(|it| self.is_own_child(it)).filter_map(|it| self.state.job(it))
+    }
+
+    fn is_own_child(&self, job: &JobName) -> bool {
+        self.state.job(job).is_some_and(|it| it.spec.rules().parents.contains(&self.job.spec.name))
     }
 
     /// Returns whether a child should have a time, and neither a record nor the state has it.

@@ -91,7 +91,12 @@ pub(super) fn takes_up(record: &Execution, lost: &Execution) -> bool {
     };
     let nodes = record.course.request.as_ref().map_or(&[][..], |it| &it.nodes);
     let has_node = nodes.is_empty() || lost.node.iter().any(|it| nodes.contains(&it.name));
-    has_done && has_node && Some(record.started_at.unwrap_or(record.claimed_at)) >= lost.finished_at
+    // A call is not checked against the runs of the job itself.
+    let is_checked = !is_called(record) || is_called(lost);
+    has_done
+        && has_node
+        && is_checked
+        && Some(record.started_at.unwrap_or(record.claimed_at)) >= lost.finished_at
 }
 
 /// Returns whether a further round of `other` was at work after `run` was created.

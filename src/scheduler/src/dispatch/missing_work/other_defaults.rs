@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::check::Repetition;
+use super::losses::{lost_in, takes_up};
 use super::terms::Terms;
 use super::work::Work;
 use crate::model::execution::Execution;
@@ -24,12 +25,17 @@ impl Work {
         named: &Values,
         terms: &Terms,
     ) {
-        let mut others = other_work(time);
-        if let Some(run) = others.find(|it| has_old_values(job, time, it) && agrees(it, named)) {
+        let others = other_work(time).filter(|it| has_old_values(job, time, it));
+        let others = Vec::from_iter(others.filter(|it| agrees(it, named)));
+        if let Some(run) = others.first() {
             let id = run.group;
             let reason =
                 format!("the record cannot tell whether run {id} had the defaults of its day");
             self.add_repeat(Repetition::of_run(reason), terms);
+        }
+        let is_taken_up = |lost: &Execution| time.records.iter().any(|it| takes_up(it, lost));
+        if others.iter().any(|it| !is_called(it) && !lost_in(it).is_empty() && !is_taken_up(it)) {
+            self.doubt(terms);
         }
     }
 }

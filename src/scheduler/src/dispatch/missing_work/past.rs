@@ -287,13 +287,17 @@ impl Past {
         let time = time.account.time;
         self.check_lost_children(time, terms)?;
         // An active run can lose its work after this check.
-        let mut jobs = self.followed.at(time).filter_map(|it| self.state.job(it)).map(|it| &**it);
         let is_active = is_pending
             || self.state.is_at_work(&self.job, time)
             || self.is_late(time)
-            || self.hidden.is_at_work(time)
-            || jobs.any(|job| self.state.is_at_work(job, time));
+            || self.has_active_child(time);
         if is_active && !terms.includes_lost { Err(RepeatError::Active) } else { Ok(work) }
+    }
+
+    /// Returns whether a job after this one is active for a time.
+    fn has_active_child(&self, time: Wall) -> bool {
+        let mut jobs = self.followed.at(time).filter_map(|it| self.state.job(it));
+        self.hidden.is_at_work(time) || jobs.any(|job| self.state.is_at_work(job, time))
     }
 
     /// Checks that no lost job would follow a run that spares none of its children.
@@ -460,6 +464,7 @@ impl Past {
             self.check_order(execution.time())?;
         }
         let mut work = Work::of(state, job, &time, terms)?;
+        work.rest.request.called_for = execution.called_for();
         if has_steps && work.rest.round.is_none() {
             return refuse("the job has no steps now");
         }
@@ -491,6 +496,10 @@ impl Past {
     ) -> Result<(), RepeatError> {
         let (account, time) = (&all.account, execution.time());
         if terms.insists() {
+            let has_children = !work.request().is_without_children && !execution.is_for_now();
+            if has_children && !terms.includes_lost && self.has_active_child(time) {
+                return Err(RepeatError::Active);
+            }
             return self.check_lost_children(time, terms);
         }
         let runs = accounts.runs_for(time);

@@ -30,15 +30,15 @@ impl<'a> Rerun<'a> {
         let Self { run, planned, all } = self;
         let counts = |it: &Execution| planned.account.counts(it);
         let mut rivals = Vec::from_iter(all.records.iter().map(|it| &**it));
-        if is_called(run) {
+        if is_for_call(run) {
             // Records from before level 12 have only their values.
             let is_same_call = |it: &Execution| match run.called_for().zip(it.called_for()) {
                 Some((own, other)) => own == other,
                 None => counts(it),
             };
-            rivals.retain(|it| is_called(it) && is_same_call(it));
+            rivals.retain(|it| is_for_call(it) && is_same_call(it));
         } else {
-            rivals.retain(|it| !is_called(it) && counts(it));
+            rivals.retain(|it| !is_for_call(it) && counts(it));
             if may_have_defaults(job, all, run) {
                 let others = other_work(all).map(|it| &**it);
                 rivals.extend(others.filter(|it| !counts(it) && may_have_defaults(job, all, it)));
@@ -53,7 +53,7 @@ impl<'a> Rerun<'a> {
 
     /// Returns whether the lost work of a rival still needs the consent of the user.
     fn has_lost_work_of(self, rival: &Execution) -> bool {
-        let is_done = !is_called(self.run)
+        let is_done = !is_for_call(self.run)
             && self.all.account.verdict().is_success()
             && is_made_up(self.all, rival);
         !is_done && has_unchecked_loss(self.planned, self.run, rival)
@@ -62,7 +62,7 @@ impl<'a> Rerun<'a> {
     /// Returns why all the work of the run may be that of a rival.
     fn replacement(self, rival: &Execution) -> Option<String> {
         let (run, id, counts) = (self.run, rival.group, self.planned.account.counts(rival));
-        if !is_called(run) {
+        if !is_for_call(run) {
             let first = id.min(run.group);
             return (!counts).then(|| {
                 format!("the record cannot tell whether run {first} had the defaults of its day")
@@ -78,6 +78,11 @@ impl<'a> Rerun<'a> {
     }
 }
 
+/// Returns whether a step has called the run, or it does the work of a called one.
+fn is_for_call(run: &Execution) -> bool {
+    is_called(run) || run.called_for().is_some()
+}
+
 impl Work {
     /// As [`Self::check_rivals`], for a plan that has seen all runs that count for `time`.
     pub(crate) fn check_rivals_of_time(
@@ -86,7 +91,7 @@ impl Work {
         time: &TimeRecords,
         terms: &Terms,
     ) -> Result<(), RepeatError> {
-        let first = time.records.iter().find(|it| time.account.counts(it) && !is_called(it));
+        let first = time.records.iter().find(|it| time.account.counts(it) && !is_for_call(it));
         let rerun = first.map(|run| Rerun { run, planned: time, all: time });
         rerun.map_or(Ok(()), |rerun| self.check_rivals(job, rerun, terms))
     }

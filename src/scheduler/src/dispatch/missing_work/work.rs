@@ -45,6 +45,8 @@ pub struct Work {
     /// The pieces whose nodes cannot run the job.
     pub(crate) absent: Vec<MissingPiece>,
     is_partial: bool,
+    /// Whether it repeats a time that is done, which cannot be marked.
+    is_repetition: bool,
 }
 
 impl Work {
@@ -92,6 +94,7 @@ impl Work {
             request.params = declared.of_run(&params).map_err(RepeatError::Impossible)?;
         }
         request.time = Some(time.account.time);
+        request.called_for = time.last_run().and_then(Execution::called_for);
         work.rest.set_inputs(time.inputs().unwrap_or_default());
         work.keep_date(state, job, time);
         if state.level() >= Level::MISSING_WORK {
@@ -107,6 +110,7 @@ impl Work {
     pub(crate) fn whole(state: &State, job: &Job, time: &TimeRecords, terms: &Terms) -> Self {
         let mut work = Self { pieces: vec![MissingPiece::default()], ..Self::default() };
         work.rest.request.time = Some(time.account.time);
+        work.is_repetition = time.account.verdict().is_success();
         work.keep_date(state, job, time);
         work.check(state, job, time, &Terms { from: RepeatFrom::Start, ..terms.clone() });
         work.add_lost(lost_beside(time), terms);
@@ -282,7 +286,9 @@ impl Work {
     /// Otherwise, with the pieces that cannot run.
     pub fn complete(self) -> Result<Self, RepeatError> {
         let [lost, absent] = [&self.lost, &self.absent].map(|it| MissingPiece::describe(it));
-        Err(RepeatError::Impossible(if !lost.is_empty() {
+        Err(RepeatError::Impossible(if !lost.is_empty() && self.is_repetition {
+            format!("{lost}: lost, and may have had its effect; check it, then add --lost")
+        } else if !lost.is_empty() {
             format!("{lost}: {}", Self::LOST)
         } else if !absent.is_empty() {
             format!("{absent}: {}", Self::ABSENT)

@@ -58,11 +58,38 @@ fn later_call_with_a_new_default_takes_the_place_also_if_it_has_failed() {
         let mut cluster = calling(&json!([1]), inner(has_steps, 1));
         cluster.fail("inner");
         cluster.put(inner(has_steps, 2));
-        cluster.repair("rerun ID", time(NIGHT), false).unwrap();
+        assert_eq!(rerun(&mut cluster, (time(NIGHT), 0), &from(RepeatFrom::Start, false)), "");
         assert_eq!(cluster.variable("inner", "PARAM_SIZE"), "2");
         cluster.fail("inner");
         assert!(refusal(&cluster, &Terms::new(false)).contains("has taken its place"));
     }
+}
+
+#[test]
+fn rerun_of_the_caller_keeps_the_defaults_with_which_a_call_has_failed_or_was_lost() {
+    for has_steps in [false, true] {
+        for outcome in [Outcome::Failed, Outcome::Lost] {
+            let mut cluster = calling(&json!([1]), inner(has_steps, 1));
+            cluster.finish(|_| outcome);
+            cluster.put(inner(has_steps, 2));
+            cluster.repair("rerun ID", time(NIGHT), true).unwrap();
+            assert_eq!(cluster.variable("inner", "PARAM_SIZE"), "1");
+        }
+    }
+}
+
+#[test]
+fn repair_of_one_call_does_not_count_for_another_with_the_same_values() {
+    let (mut cluster, at) = (calling(&json!([1, 2]), inner(false, 1)), time(NIGHT));
+    assert_eq!(cluster.finish(|_| Outcome::Failed).len(), 2);
+    let job = Arc::clone(cluster.bench.state.job(&job_name("inner")).unwrap());
+    let past = cluster.read(Past::new(&cluster.bench.state, &job, (at, at)));
+    let rest = past.of_run(&past.pages[0].rows[1], &Terms::new(false)).unwrap().rest;
+    cluster.ask_job_for(&job, &json!({}), Some(Arc::new(rest))).unwrap();
+    cluster.succeed("inner");
+    assert_eq!(refusal(&cluster, &Terms::new(false)), "");
+    cluster.repair("rerun ID", at, false).unwrap();
+    assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), 1);
 }
 
 #[test]
@@ -197,6 +224,28 @@ fn later_run_is_checked_against_a_further_round_of_an_earlier_one() {
         let why = rerun(&mut cluster, (at, 1), &Terms::new(false));
         assert!(why.contains(advice), "{why}");
     }
+}
+
+#[test]
+fn all_steps_need_the_consent_for_lost_work_while_a_child_is_active() {
+    let (mut cluster, at) = (night(&[two_steps(1), child("next", &["job"])]), time(NIGHT));
+    cluster.succeed("pay mail");
+    assert!(rerun(&mut cluster, (at, 0), &from(RepeatFrom::Start, false)).contains("not ended"));
+    assert_eq!(rerun(&mut cluster, (at, 0), &from(RepeatFrom::Start, true)), "");
+}
+
+#[test]
+fn new_default_does_not_replace_the_consent_for_a_lost_backfill() {
+    let (mut cluster, at) = (Cluster::new(two_steps(1)), time("2026-12-01T13:00:00Z"));
+    cluster.repair("backfill", at, false).unwrap();
+    cluster.finish(|_| Outcome::Lost);
+    cluster.put(two_steps(2));
+    for command in ["backfill", "run --for"] {
+        cluster.repair_with(command, at, &Terms::new(false).with_repeats(true));
+        assert_eq!(cluster.active(), "", "{command}");
+    }
+    cluster.repair_with("run --for", at, &Terms::new(true).with_repeats(true)).unwrap();
+    assert_eq!(cluster.active(), "pay mail");
 }
 
 #[test]
