@@ -9,7 +9,6 @@ use crate::id::{ExecutionId, JobName, LogIndex, NodeName};
 use crate::model::options::Expect;
 use crate::model::outcome::Outcome;
 use crate::model::run_values::{Datum, Values, len_of};
-use crate::model::workflow_run::ItemKey;
 use crate::time::Wall;
 
 /// The time and the values with which a run was created. All its attempts share them.
@@ -92,8 +91,13 @@ pub struct CalledFor(u32);
 impl CalledFor {
     /// Returns the checksum for an `item` of a `step` of the job that the entry `job` has created.
     /// `above` is that of the step's own run.
-    pub fn new(above: Option<Self>, job: LogIndex, step: &str, item: &ItemKey) -> Self {
-        let item = item.as_ref().map(|(value, count)| format!("{count} {value}"));
+    pub fn new(
+        above: Option<Self>,
+        job: LogIndex,
+        step: &str,
+        item: Option<(String, usize)>,
+    ) -> Self {
+        let item = item.map(|(value, count)| format!("{count} {value}"));
         let text = format!("{} {step} {}", job.0, item.unwrap_or_default());
         Self(crc32c::crc32c_append(above.map_or(0, |it| it.0), text.as_bytes()))
     }

@@ -155,7 +155,11 @@ impl Leader {
         if let Some(run) = reruns.find(|it| it.called_for() == state.called_for(execution)) {
             return Ok(Some(wait_for_rerun(run.id, &job.spec.name)));
         }
-        let question = Question::LostRerun(execution.time(), execution.id.claim);
+        // After that wait, the answer that another item has got is outdated.
+        let has_waited = execution.link().is_some_and(|it| it.is_blocked);
+        let ended = state.last_change_of_ended_run().max(state.last_amendment(&job.spec.name));
+        let since = if has_waited { ended.max(execution.id.claim) } else { execution.id.claim };
+        let question = Question::LostRerun(execution.time(), since);
         match self.look_up(at, job, question, step) {
             Some((Answer::Error(why), _)) => Err(why),
             Some(_) => call,

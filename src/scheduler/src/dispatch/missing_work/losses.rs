@@ -52,7 +52,12 @@ pub(crate) fn lost_rerun_of_call(pages: &[Page], time: Wall) -> Option<Execution
     let is_followed = |run: &Execution| {
         runs.iter().any(|other| match other.group == run.group {
             true => other.course.after == Some(run.id) && other.outcome == Outcome::Succeeded,
-            false => other.id > run.id && Some(other.claimed_at) >= run.finished_at,
+            false => {
+                let calls = run.called_for().zip(other.called_for());
+                other.id > run.id
+                    && Some(other.claimed_at) >= run.finished_at
+                    && calls.is_none_or(|(own, other)| own == other)
+            }
         })
     };
     let is_hidden = |run: &Execution| match run.caller() {

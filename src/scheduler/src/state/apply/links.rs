@@ -139,7 +139,7 @@ impl State {
         let run = self.open_execution(own.run)?;
         let (step, progress) = run.course.workflow.as_ref()?.step(own.position)?;
         let item = Part::key_of(&progress.parts, own.part);
-        Some(CalledFor::new(run.called_for(), run.job_created, &step.name, &item))
+        Some(CalledFor::new(run.called_for(), run.job_created, &step.name, item))
     }
 
     fn note_call(&mut self, turn: &mut Turn, step: &Execution, job: &Job, run: ExecutionId) {

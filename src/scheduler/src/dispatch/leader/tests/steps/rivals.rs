@@ -25,6 +25,17 @@ fn inner(has_steps: bool, size: u32) -> Value {
     job
 }
 
+impl Cluster {
+    /// Reruns the run at this position among those of `inner`.
+    fn rerun_call(&mut self, position: usize) {
+        let (job, at) =
+            (Arc::clone(self.bench.state.job(&job_name("inner")).unwrap()), time(NIGHT));
+        let past = self.read(Past::new(&self.bench.state, &job, (at, at)));
+        let rest = past.of_run(&past.pages[0].rows[position], &Terms::new(false)).unwrap().rest;
+        self.ask_job_for(&job, &json!({}), Some(Arc::new(rest))).unwrap();
+    }
+}
+
 /// Returns why the first run of `inner` cannot be rerun, or an empty text.
 fn refusal(cluster: &Cluster, terms: &Terms) -> String {
     let (state, at) = (&cluster.bench.state, time(NIGHT));
@@ -82,10 +93,7 @@ fn rerun_of_the_caller_keeps_the_defaults_with_which_a_call_has_failed_or_was_lo
 fn repair_of_one_call_does_not_count_for_another_with_the_same_values() {
     let (mut cluster, at) = (calling(&json!([1, 2]), inner(false, 1)), time(NIGHT));
     assert_eq!(cluster.finish(|_| Outcome::Failed).len(), 2);
-    let job = Arc::clone(cluster.bench.state.job(&job_name("inner")).unwrap());
-    let past = cluster.read(Past::new(&cluster.bench.state, &job, (at, at)));
-    let rest = past.of_run(&past.pages[0].rows[1], &Terms::new(false)).unwrap().rest;
-    cluster.ask_job_for(&job, &json!({}), Some(Arc::new(rest))).unwrap();
+    cluster.rerun_call(1);
     cluster.succeed("inner");
     assert_eq!(refusal(&cluster, &Terms::new(false)), "");
     cluster.repair("rerun ID", at, false).unwrap();
@@ -199,15 +207,15 @@ fn repetition_needs_the_consent_for_a_child_that_was_lost_on_one_of_its_nodes() 
 
 #[test]
 fn new_call_waits_for_the_rerun_of_the_earlier_one_and_needs_consent_if_that_is_lost() {
-    for (outcome, expected) in [(Outcome::Lost, ""), (Outcome::Failed, "inner")] {
-        let (mut cluster, at) = (calling(&json!([1]), inner(true, 1)), time(NIGHT));
-        cluster.fail("inner");
-        let state = &cluster.bench.state;
-        let past = cluster.read(Past::new(state, state.job(&job_name("inner")).unwrap(), (at, at)));
-        let work = past.of_run(&past.pages[0].rows[0], &Terms::new(false)).unwrap();
-        cluster.command(RunCommand::Repeat(work.rest.round.unwrap())).unwrap();
+    let ends = [(Outcome::Lost, "inner"), (Outcome::Failed, "inner inner")];
+    for ((outcome, expected), has_steps) in
+        ends.into_iter().flat_map(|it| [(it, true), (it, false)])
+    {
+        let (mut cluster, at) = (calling(&json!([1, 2]), inner(has_steps, 1)), time(NIGHT));
+        cluster.finish(|_| Outcome::Failed);
+        cluster.rerun_call(0);
         assert_eq!(rerun(&mut cluster, (at, 0), &from(RepeatFrom::Start, false)), "");
-        assert_eq!(cluster.active(), "inner");
+        assert_eq!(cluster.active(), "inner inner", "the rerun, and the call for the other item");
         cluster.end("inner", RunResult::new(outcome, String::new()));
         assert_eq!(cluster.active(), expected);
     }
