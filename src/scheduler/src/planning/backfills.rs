@@ -302,7 +302,7 @@ impl Past {
             let records = accounts.with_records(time, &given);
             if is_whole {
                 let work = self.whole_of(&records, former, &terms).map_err(|it| it.to_string())?;
-                if !work.rest.request.zone.is_empty() {
+                if work.has_origin() {
                     let mut run = work.planned();
                     run.request.params.clone_from(&options.params);
                     rests.insert(time, Arc::new(run));
@@ -320,7 +320,7 @@ impl Past {
             let more = [again, warning].map(Option::unwrap_or_default).concat();
             let note = MissingPiece::describe(&work.pieces) + &more;
             let has_own_params = keeps_params(time) && work.rest.request.params != options.params;
-            let is_usual = work.spared().is_empty() && work.rest.request.zone.is_empty();
+            let is_usual = work.spared().is_empty() && !work.has_origin();
             if !work.keeps_work() && is_usual && !has_own_params {
                 return Ok((!more.is_empty()).then_some(note));
             }

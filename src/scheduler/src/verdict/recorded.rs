@@ -319,10 +319,13 @@ impl Accounts {
         let first = Arc::clone(all.values().next().filter(|it| it.group == run)?);
         let doubted = doubted(all.values());
         let follows = |it: &Execution| {
-            let calls = first.called_for().zip(it.called_for());
-            it.concerns_schedule()
-                && !(is_called(&first) && is_called(it))
-                && calls.is_none_or(|(own, other)| own == other)
+            let is_same_work = match (first.called_for(), it.called_for()) {
+                (Some(own), Some(other)) => own == other,
+                // Only a run by hand can stand for a call without naming it.
+                (Some(_), None) => it.trigger == Trigger::Manual && it.backfill().is_none(),
+                (None, _) => true,
+            };
+            it.concerns_schedule() && is_same_work && !(is_called(&first) && is_called(it))
         };
         let all = Vec::from_iter(all.into_values().filter(|it| it.group == run || follows(it)));
         let scan = pages.iter().fold(Scan::default(), |all, page| all.and(page.scan));

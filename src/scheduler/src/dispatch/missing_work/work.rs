@@ -110,6 +110,7 @@ impl Work {
     pub(crate) fn whole(state: &State, job: &Job, time: &TimeRecords, terms: &Terms) -> Self {
         let mut work = Self { pieces: vec![MissingPiece::default()], ..Self::default() };
         work.rest.request.time = Some(time.account.time);
+        work.rest.request.called_for = time.last_run().and_then(Execution::called_for);
         work.is_repetition = time.account.verdict().is_success();
         work.keep_date(state, job, time);
         work.check(state, job, time, &Terms { from: RepeatFrom::Start, ..terms.clone() });
@@ -273,6 +274,11 @@ impl Work {
     pub fn spared(&self) -> &[JobName] {
         let of_round = self.rest.round.as_ref().and_then(|it| it.record.course.request.as_deref());
         &of_round.unwrap_or(&self.rest.request).spared
+    }
+
+    /// Returns whether the run needs something from the records of its time: its date, or its call.
+    pub(crate) fn has_origin(&self) -> bool {
+        !self.rest.request.zone.is_empty() || self.rest.request.called_for.is_some()
     }
 
     /// Returns whether the run leaves out work that is done.

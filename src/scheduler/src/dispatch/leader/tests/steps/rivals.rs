@@ -101,6 +101,26 @@ fn repair_of_one_call_does_not_count_for_another_with_the_same_values() {
 }
 
 #[test]
+fn backfill_of_a_called_job_repairs_one_call() {
+    for redo in [Redo::Failed, Redo::All] {
+        let (mut job, at) = (inner(false, 1), time("2026-12-01T13:00:00Z"));
+        job["schedule"] = json!("0 13 1 * *");
+        let mut cluster = calling(&json!([1, 2]), job);
+        cluster.finish(|_| Outcome::Succeeded);
+        cluster.ask(&json!({ "for": "2026-12-01" }));
+        assert_eq!(cluster.finish(|_| Outcome::Failed).len(), 2);
+        let state = &cluster.bench.state;
+        let past = cluster.read(Past::new(state, state.job(&job_name("inner")).unwrap(), (at, at)));
+        let options = changed!(BackfillOptions::default(), from = at, to = at, redo = redo);
+        let plan = past.backfill(options, None, cluster.bench.now.wall).unwrap();
+        cluster.command(RunCommand::Backfill(plan.runs)).unwrap();
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), 1);
+        cluster.repair("rerun ID", at, false).unwrap();
+        assert_eq!(cluster.finish(|_| Outcome::Succeeded).len(), 1, "{redo:?}");
+    }
+}
+
+#[test]
 fn call_for_another_item_is_other_work_even_with_the_same_values() {
     for items in [json!([1, 2]), json!([1, 1])] {
         let mut cluster = calling(&items, inner(false, 1));
