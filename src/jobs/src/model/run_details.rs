@@ -83,6 +83,7 @@ pub struct RunRequest {
 /// have the same one do the same work, so the later one takes the place of the earlier one.
 ///
 /// If two different calls have the same checksum, a rerun asks for a consent that it does not need.
+/// If they have the same parameters too, the repair of one can count for the other.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
